@@ -1,7 +1,7 @@
 # What a person types. Each target first installs what a fresh Debian machine with Rust lacks, and says so.
 
 .DEFAULT_GOAL := help
-.PHONY: help run test full console compatibility billing release dist deb deb-test fmt lint docs chaos soak upgrade mutants fuzz figures kubernetes million bench bench-growth bench-peers
+.PHONY: help run test full console compatibility billing backups release dist deb deb-test fmt lint docs chaos soak upgrade mutants fuzz figures kubernetes million bench bench-growth bench-peers
 
 # Debian's ccache, if it is installed.
 export PATH := /usr/lib/ccache:$(PATH)
@@ -50,6 +50,12 @@ billing: ## Play a year of use, spending caps and an upgrade, and compare each i
 	released=$$(chaos-tests/released) && \
 	python3 chaos-tests/billing/run.py --pspd $(TESTED) --released "$$released" \
 		$(if $(SEED),--seed $(SEED)) $(ONLY)
+
+backups: ## Try backups on a real S3 server, over 400 days and with each damage, and recovery with each choice of survivors (needs micromamba, or WEED=path of SeaweedFS)
+	@.ci/setup build
+	@.ci/build tests --test node
+	@$(if $(WEED),,[ -x .run/seaweedfs/bin/weed ] || micromamba create --yes --quiet --prefix $(CURDIR)/.run/seaweedfs --channel conda-forge seaweedfs)
+	WEED="$(or $(WEED),$(CURDIR)/.run/seaweedfs/bin/weed)" cargo test --workspace --all-features --test node -- --ignored --nocapture backup_service:: survivors::
 
 release: ## Build what operators run, target/guided/pspd: laid out by a load that it carries on this machine (about 40 minutes on two processors)
 	@.ci/setup build

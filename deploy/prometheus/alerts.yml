@@ -165,6 +165,28 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} still has on its disk what was erased six hours ago"
           description: "Receipts are open until it has left the disk. The node's log says why it stays."
+      # A backup is overdue while it runs, too: keep the limit above the time that a full one takes.
+      - alert: PspdBackupOverdue
+        expr: max(psp_backup_overdue_seconds) > 6 * 3600
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "A verified backup has been due for {{ $value | humanizeDuration }}"
+          description: "Runs fail or take too long, or no node can run them. The console's Backups page says which."
+      - alert: PspdBackupFailed
+        expr: max(psp_backup_failed) == 1
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The cluster has failed to create, verify or prune its backups"
+          description: "The console's Backups page has the error. A failed backup is repeated within an hour, and a failed pruning after the next backup."
+      - alert: PspdBackupPlaceMissing
+        expr: psp_backup_node_ready == 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Node {{ $labels.instance }} cannot run backups"
+          description: "The Backups page of its console says why. Usually it does not find the cluster's place at backup.to: mount the shared folder, or correct its AWS_ variables."
       - alert: PspdRegionLost
         expr: max by (lost) (psp_region_lost) == 1
         labels: { severity: page }

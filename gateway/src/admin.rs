@@ -284,7 +284,7 @@ impl Admin {
             AdminHandler::Live => Ok(self.live()),
             AdminHandler::Ready => Ok(self.ready()),
             AdminHandler::Metrics => Ok(self.metrics()),
-            AdminHandler::Node => self.node(&request).await,
+            AdminHandler::Node | AdminHandler::Backups => self.node(&request).await,
             AdminHandler::Tenancy => self.operator(&request).await,
             AdminHandler::Export => self.export(&request).await,
             AdminHandler::Prove => self.prove(&body),

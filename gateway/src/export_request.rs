@@ -5,6 +5,7 @@ use model::backup::{ExportRequest, MAX_SELECTED_SESSIONS};
 use model::calendar::Month;
 use model::id::{SessionId, SessionKey, TenantId};
 use model::shard::{LedgerHead, LedgerPosition};
+use model::tagged::Added;
 use model::time::UnixMillis;
 
 use crate::error::{ApiError, Code};
@@ -21,15 +22,34 @@ fn session_key(wanted: &BackupSession) -> Result<SessionKey, ApiError> {
     Ok(SessionKey::new(TenantId(wanted.tenant), session))
 }
 
-fn position(known: &KnownLedger) -> Result<(TenantId, LedgerPosition), ApiError> {
+fn head(records: u64, hash: &str) -> Result<LedgerHead, ApiError> {
     let mut head = LedgerHead {
-        records: known.records,
+        records,
         hash: [0; 32],
     };
-    hex::decode_to_slice(&known.hash, &mut head.hash)
+    hex::decode_to_slice(hash, &mut head.hash)
         .map_err(|_bad| invalid("`hash` must have 64 hexadecimal digits".to_owned()))?;
+    Ok(head)
+}
+
+fn position(known: &KnownLedger) -> Result<(TenantId, LedgerPosition), ApiError> {
+    let audit = known
+        .audit
+        .as_ref()
+        .map(|audit| head(audit.records, &audit.hash));
+    let (head, audit) = (
+        head(known.records, &known.hash)?,
+        Added(audit.transpose()?.unwrap_or_default()),
+    );
     let invoice: Option<Month> = known.invoice.as_deref().map(tenancy::month).transpose()?;
-    Ok((TenantId(known.tenant), LedgerPosition { head, invoice }))
+    Ok((
+        TenantId(known.tenant),
+        LedgerPosition {
+            head,
+            audit,
+            invoice,
+        },
+    ))
 }
 
 /// Reads the request for some sessions, or for ledgers.

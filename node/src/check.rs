@@ -19,6 +19,7 @@ use environment::secrets::{read_master_keys, read_token};
 /// The problem with which the start would end.
 pub(crate) fn check(config: &Config) -> Result<(), Problem> {
     telemetry::filter(&config.log)?;
+    crate::backups::check(config)?;
     drop(serve::gateway_secrets(config)?);
     let secrets = &config.secrets;
     if !secrets.master_key.as_os_str().is_empty() {

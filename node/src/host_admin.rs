@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::backups::{BackupStatus, Compared};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream;
@@ -21,6 +22,7 @@ use service::{Export, Service};
 use tokio::time::{Instant, timeout};
 
 use crate::admin::{AdminApi, AdminError, TokenTerms};
+use crate::backups::ScheduledBackups;
 
 /// For how long after its start a node reports `starting` because it has not learned how old its API keys are. If no
 /// node knows that for so long, another node would serve clients no better.
@@ -32,16 +34,22 @@ const AUDIT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct HostAdmin {
     host: Arc<Host>,
     service: Arc<Service>,
+    backups: Arc<ScheduledBackups>,
     /// When the node started.
     since: Instant,
 }
 
 impl HostAdmin {
-    pub(crate) fn new(host: Arc<Host>, service: Arc<Service>) -> Self {
+    pub(crate) fn new(
+        host: Arc<Host>,
+        service: Arc<Service>,
+        backups: Arc<ScheduledBackups>,
+    ) -> Self {
         let since = Instant::now();
         Self {
             host,
             service,
+            backups,
             since,
         }
     }
@@ -221,7 +229,35 @@ impl AdminApi for HostAdmin {
     }
 
     async fn restore(&self, frames: Bytes) -> Result<u64, Failure> {
-        self.service.restore(read_frames(frames)?).await
+        let frames = read_frames(frames)?;
+        if frames.contains(&Frame::Overwrite)
+            && let Some(Frame::Session(tenant, first, _)) = frames
+                .iter()
+                .find(|frame| matches!(frame, Frame::Session(..)))
+        {
+            self.write_audit_record(
+                "backup.replace",
+                &format!("sessions of tenant {}, among them {first}", tenant.0),
+            )
+            .await;
+        }
+        self.service.restore(frames).await
+    }
+
+    fn backups(&self) -> Result<BackupStatus, AdminError> {
+        self.backups
+            .status()
+            .map_err(|problem| AdminError::Unavailable(problem.to_string()))
+    }
+
+    async fn compare_backup(&self, frames: Bytes) -> Result<Compared, AdminError> {
+        let compared = self
+            .service
+            .compare_backup(read_frames(frames).map_err(service_error)?)
+            .await;
+        Ok(Compared {
+            sessions: compared.map_err(service_error)?,
+        })
     }
 
     async fn check_backup(&self, frames: Bytes) -> Result<Vec<Unopened>, Failure> {

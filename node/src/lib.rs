@@ -8,7 +8,7 @@
 //! | layer | modules |
 //! |---|---|
 //! | commands | `start`, `recover`, `check`, `serve` |
-//! | parts of a node | `host_admin`, `admin`, `scale`, `usage_sink`, `webhooks`, `sso`, `event_client`, `certificates`, `tasks`, `metrics`, `telemetry` |
+//! | parts of a node | `host_admin`, `admin`, `backups`, `scale`, `usage_sink`, `webhooks`, `sso`, `event_client`, `certificates`, `tasks`, `metrics`, `telemetry` |
 //! | a node's identity and folder | `rebuild`, `retained`, `join`, `cluster_id`, `lease_clock` |
 
 use std::process::ExitCode;
@@ -16,6 +16,7 @@ use std::process::ExitCode;
 use cli::NodeCommand;
 
 mod admin;
+mod backups;
 mod certificates;
 mod check;
 mod cluster_id;

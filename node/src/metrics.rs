@@ -37,6 +37,14 @@ pub const WEBHOOK_ATTEMPTS: &str = "psp_webhook_attempts_total";
 /// Names of the autoscaler's metrics: the wanted nodes and edges. They are 0 on nodes that do not decide.
 pub const SCALE_NAMES: [&str; 2] = ["psp_scale_desired_nodes", "psp_scale_desired_edges"];
 
+/// Names of the metrics of scheduled backups. Only a node with `backup.to` has them.
+pub const BACKUP_NAMES: [&str; 4] = [
+    "psp_backup_last_success_seconds",
+    "psp_backup_failed",
+    "psp_backup_overdue_seconds",
+    "psp_backup_node_ready",
+];
+
 /// Metric for the expiry of certificates, in seconds since 1970. Its label says what the certificate is for.
 pub const CERTIFICATE_EXPIRY: &str = "psp_certificate_expires_seconds";
 

@@ -2,12 +2,15 @@
 //!
 //! It works on the node's folder and contacts no other node.
 
+use std::collections::BTreeSet;
+use std::fs::{self, File};
 use std::path::PathBuf;
 
 use model::date::format_date;
 use model::time::UnixMillis;
 use raft::host::Tuning;
 use raft::host::recovery::{RecoveryError, RecoveryReport, ReplicaReport, ReplicaRole, recover};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::{rebuild, retained};
@@ -15,6 +18,28 @@ use cli::{Output, RecoverArgs, Table};
 use environment::config::{Config, Source};
 use environment::console;
 use environment::exit::{Exit, OrProblem as _, Problem};
+use environment::markers::{REBUILD_FILE, RECOVERED_FILE};
+
+/// What a recovery began with. Once it has changed a replica, the disks no longer show what was lost or which one was newest.
+#[derive(Serialize, Deserialize)]
+struct Announced {
+    with: BTreeSet<PathBuf>,
+    json: Value,
+    text: String,
+}
+
+impl Announced {
+    fn load(config: &Config) -> Option<Self> {
+        serde_json::from_slice(&fs::read(config.data.join(RECOVERED_FILE)).ok()?).ok()
+    }
+
+    fn store(&self, config: &Config) -> std::io::Result<()> {
+        let file = File::create(config.data.join(RECOVERED_FILE))?;
+        serde_json::to_writer(&file, self)?;
+        file.sync_all()?;
+        File::open(&config.data)?.sync_all()
+    }
+}
 
 /// Reports the node's data. Changes it only with `--accept-loss`.
 pub(crate) fn run(args: RecoverArgs) -> Result<(), Problem> {
@@ -25,12 +50,28 @@ pub(crate) fn run(args: RecoverArgs) -> Result<(), Problem> {
             Problem::new(Exit::Config, text).hint("use another node that survived, or a backup")
         );
     }
+    if let Some(other) = args
+        .with
+        .iter()
+        .find(|other| other.join(REBUILD_FILE).exists())
+    {
+        return Err(Problem::new(
+            Exit::Config,
+            format!("{} is damaged and marked for a rebuild", other.display()),
+        )
+        .hint("leave out its --with"));
+    }
     let look = |accept_loss| {
-        let found = recover(&config.data, Tuning::default().state, accept_loss);
+        let found = recover(
+            &config.data,
+            &args.with,
+            Tuning::default().state,
+            accept_loss,
+        );
         found.map_err(|error| not_recovered(&config, error))
     };
     // This fails if the node runs. Its folders must not be renamed then.
-    let mut found = look(false)?;
+    let found = look(false)?;
     let older = retained::older_replicas(&config.data, args.accept_loss);
     let older = older.or_problem(Exit::Failed, || {
         format!(
@@ -38,13 +79,44 @@ pub(crate) fn run(args: RecoverArgs) -> Result<(), Problem> {
             config.data.display()
         )
     })?;
-    if args.accept_loss {
-        found = look(true)?;
-    }
     let changed = args.accept_loss && !found.is_recovered();
+    let with = args
+        .with
+        .iter()
+        .map(fs::canonicalize)
+        .collect::<Result<_, _>>()
+        .or_problem(Exit::Failed, || "cannot read a survivor's folder")?;
+    let mut report = Announced {
+        with,
+        json: to_json(&found, &older, changed),
+        text: to_text(&found, &older, changed),
+    };
+    if let Some(first) = Announced::load(&config).filter(|_| !found.is_recovered()) {
+        if first.with != report.with || !args.accept_loss {
+            let options: Vec<_> = first
+                .with
+                .iter()
+                .map(|other| format!(" --with {}", other.display()))
+                .collect();
+            return Err(
+                Problem::new(Exit::Refused, "a recovery of this node broke off").hint(format!(
+                    "end it with --accept-loss{}; for other survivors, begin on one of them",
+                    options.concat()
+                )),
+            );
+        }
+        report = first;
+    } else if args.accept_loss {
+        report
+            .store(&config)
+            .or_problem(Exit::Failed, || "cannot write to the data folder")?;
+    }
+    if args.accept_loss {
+        look(true)?;
+    }
     let text = match args.output {
-        Output::Json => format!("{}\n", to_json(&found, &older, changed)),
-        Output::Table => to_text(&found, &older, changed),
+        Output::Json => format!("{}\n", report.json),
+        Output::Table => report.text,
     };
     let printed = console::out(text.as_bytes());
     printed.or_problem(Exit::Failed, || "cannot print the report")?;
@@ -63,6 +135,8 @@ fn not_recovered(config: &Config, error: RecoveryError) -> Problem {
             "`data` in the configuration names {}: is that the folder of a node that survived?",
             config.data.display()
         ),
+        RecoveryError::Survivor(..) | RecoveryError::Foreign(_) => "--with takes a copy of the `data` folder of another stopped node of this cluster, each once".to_owned(),
+        RecoveryError::GivenUp(_) => "leave out its --with; to recover anew, begin with copies of all folders from before".to_owned(),
         RecoveryError::Running => "stop `pspd serve` on this machine, then try again".to_owned(),
         RecoveryError::ManyRegions(_) => {
             "see docs/recovery.md: other regions can take over what they have copies of".to_owned()
@@ -97,6 +171,7 @@ fn to_json(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> Value {
     let group = |replica: &ReplicaReport| {
         json!({
             "group": replica.group.to_string(),
+            "node": replica.node.0,
             "role": role_name(replica.role),
             "lastTerm": replica.last_term,
             "lastIndex": replica.last_index,
@@ -104,12 +179,17 @@ fn to_json(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> Value {
             "lastWritten": date(replica.last_written),
         })
     };
+    let lost = found.lost_ids.iter().map(|(group, [first, last])| {
+        json!({"group": group.to_string(), "first": first.to_string(), "last": last.to_string()})
+    });
     let given_up = found.others.iter();
     let given_up = given_up.map(|(node, peer)| json!({"id": node.0, "peer": peer}));
     json!({
         "node": found.node.0,
         "groups": found.replicas.iter().map(group).collect::<Vec<_>>(),
         "givenUp": given_up.collect::<Vec<_>>(),
+        "lostIds": lost.collect::<Vec<_>>(),
+        "lostLedgers": found.lost_ledgers,
         "olderReplicas": older,
         "changed": changed,
     })
@@ -117,7 +197,15 @@ fn to_json(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> Value {
 
 fn to_text(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> String {
     let node = found.node;
-    let mut table = Table::new(["GROUP", "ROLE", "TERM", "LAST", "COMMITTED", "LAST WRITTEN"]);
+    let mut table = Table::new([
+        "GROUP",
+        "ROLE",
+        "TERM",
+        "LAST",
+        "COMMITTED",
+        "LAST WRITTEN",
+        "NODE",
+    ]);
     for replica in &found.replicas {
         table.row([
             replica.group.to_string(),
@@ -126,9 +214,17 @@ fn to_text(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> String {
             replica.last_index.to_string(),
             replica.committed_index.to_string(),
             date(replica.last_written).unwrap_or_else(|| "-".to_owned()),
+            if replica.role == ReplicaRole::Missing {
+                "-".to_owned()
+            } else {
+                replica.node.to_string()
+            },
         ]);
     }
-    let mut text = format!("Node {node} has these log entries:\n\n{}\n", table.text());
+    let mut text = format!(
+        "Node {node} can continue with these replicas:\n\n{}\n",
+        table.text()
+    );
     for folder in older {
         text.push_str(&format!(
             "Before it was rebuilt, this node had other replicas. They are in {} and may have sessions that the replicas above lack.\n\n",
@@ -158,18 +254,29 @@ fn to_text(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> String {
     };
     if let Some(groups) = without(ReplicaRole::Missing) {
         text.push_str(&format!(
-            "All sessions of {groups} {rest}: this node has no replica.\n"
+            "All of {groups} {rest}: no given folder has a replica.\n"
+        ));
+    }
+    for (group, [first, last]) in &found.lost_ids {
+        text.push_str(&format!(
+            "  {group} had the sessions from {first} to {last}. Only their names become free.\n"
+        ));
+    }
+    if !found.lost_ledgers.is_empty() {
+        text.push_str(&format!(
+            "  With it go the ledgers, audit logs and webhooks of {}.\n",
+            found.lost_ledgers.join(", ")
         ));
     }
     if let Some(groups) = without(ReplicaRole::Former) {
         text.push_str(&format!(
-            "This node's data of {groups} is old, because it was no longer a replica.\n"
+            "The data of {groups} is old, because its node was no longer a replica.\n"
         ));
     }
     text.push_str(if changed {
         "\nStart this node with `pspd serve`: it serves alone. Then let new nodes join (`pspd node join-token`).\n"
     } else {
-        "\nNothing was changed. If more nodes survived, run this on each, and continue with the one that lacks the fewest shards, then has the highest TERM, then the highest LAST.\n\
+        "\nNothing was changed. If more nodes survived, stop them, copy their data folders here, and name each with --with.\n\
          Make sure that the other nodes never start again, then add --accept-loss.\n"
     });
     text

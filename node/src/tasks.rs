@@ -9,6 +9,7 @@
 //! | `cluster-id` | writes the cluster's id beside the certificate | ends at once |
 //! | `master-keys` | loads master keys that are added to their file | ends at once |
 //! | `scale` | measures the node's load; on one node of a region, runs the autoscaler | ends at once; another node goes on |
+//! | `backups` | runs the scheduled backups, if `backup.to` is set | ends at once; the run is repeated |
 //! | `sink` | sends usage records to `usage.sink`, if there is one | ends at once; unanswered records are sent again |
 //! | `deliver` | the service's background work, such as usage, moves and failover | ends with the service |
 

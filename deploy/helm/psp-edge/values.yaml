@@ -81,6 +81,14 @@ edges:
   extraVolumes: []
   extraVolumeMounts: []
 
+# Scheduled backups. See docs/backup-and-erasure.md.
+backup:
+  to: "" # A bucket as in s3://bucket/psp, or a folder on the claim as in /var/backups/pspd/main. Empty: no backups.
+  schedule: "" # A time of each day in UTC, or an interval as in 6h. Default: "03:00".
+  keep: {} # Default: {last: 3, daily: 7, weekly: 4, monthly: 12}.
+  existingSecret: "" # For a bucket: a secret whose keys are the AWS_ variables.
+  existingClaim: "" # For a folder: a ReadWriteMany claim. All nodes mount it at /var/backups/pspd.
+
 # See docs/scaling.md. Further keys of [scale] go into nodes.config.scale.
 autoscaling:
   provider: none # "kubernetes": the region sets its own size. "none": it only reports the size that it wants.

@@ -76,6 +76,13 @@ COMBINATIONS: dict[str, Json] = {
             "tokenSchedule": "@hourly",
             "config": {"log": {"filter": "warn"}},
         },
+        "backup": {
+            "to": "/var/backups/pspd/main",
+            "schedule": "6h",
+            "keep": {"last": 1, "daily": 2, "weekly": 0, "monthly": 24},
+            "existingSecret": "bucket",
+            "existingClaim": "shared",
+        },
         "autoscaling": {"provider": "kubernetes", "minNodes": 4, "maxNodes": 100, "minEdges": 2, "maxEdges": 20},
         "zones": {
             "from": "pod",
@@ -91,9 +98,9 @@ COMBINATIONS: dict[str, Json] = {
 }
 
 
-def helm(arguments: list[str], values: Json) -> subprocess.CompletedProcess[str]:
+def helm(arguments: list[str], values: Json, chart: Path = CHART) -> subprocess.CompletedProcess[str]:
     """Runs a command of helm that needs no cluster, and gives it none."""
-    command = ["helm", *arguments, str(CHART), "--kubeconfig=/dev/null", "--kube-version=1.27.0", "--values=-"]
+    command = ["helm", *arguments, str(chart), "--kubeconfig=/dev/null", "--kube-version=1.27.0", "--values=-"]
     return subprocess.run(command, input=json.dumps(values), capture_output=True, text=True, timeout=60)
 
 

@@ -2,7 +2,9 @@
 
 import json
 import re
+import shutil
 import tomllib
+from pathlib import Path
 
 import kubernetes_validate
 import pytest
@@ -76,6 +78,30 @@ def test_a_request_for_processors_is_what_a_node_may_use() -> None:
     assert tomllib.loads(one("everything", "ConfigMap")["data"]["node.toml"])["scale"]["cores"] == 1.5
 
 
+def test_only_nodes_get_the_settings_the_secret_and_the_claim_of_backups() -> None:
+    files = one("everything", "ConfigMap")["data"]
+    given = COMBINATIONS["everything"]["backup"]
+    assert tomllib.loads(files["node.toml"])["backup"] == {key: given[key] for key in ("to", "schedule", "keep")}
+    pod = one("everything", "StatefulSet")["spec"]["template"]["spec"]
+    assert pod["containers"][0]["envFrom"] == [{"secretRef": {"name": "bucket"}}]
+    assert {"name": "backup-claim", "mountPath": "/var/backups/pspd"} in pod["containers"][0]["volumeMounts"]
+    assert {"name": "backup-claim", "persistentVolumeClaim": {"claimName": "shared"}} in pod["volumes"]
+    assert not re.search("backup|envFrom", files["edge.toml"] + json.dumps(one("everything", "Deployment")))
+    assert "backup" not in tomllib.loads(one("defaults", "ConfigMap")["data"]["node.toml"])
+
+
+@pytest.mark.parametrize("values", [{}, {"backup": {"to": "s3://bucket/psp"}}])
+def test_the_values_of_a_chart_without_backups_can_be_reused(tmp_path: Path, values: Json) -> None:
+    # `helm upgrade --reuse-values` replaces the chart's defaults with the values of the release.
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    defaults = yaml.safe_load((chart / "values.yaml").read_text())
+    del defaults["backup"]
+    (chart / "values.yaml").write_text(json.dumps(defaults))
+    rendered = helm(["template", "--show-only=templates/configmap.yaml", "psp-edge"], values, chart)
+    assert rendered.returncode == 0, rendered.stderr
+    assert tomllib.loads(yaml.safe_load(rendered.stdout)["data"]["node.toml"]).get("backup") == values.get("backup")
+
+
 @pytest.mark.parametrize(
     ("values", "error"),
     [
@@ -87,6 +113,13 @@ def test_a_request_for_processors_is_what_a_node_may_use() -> None:
         ({"nodes": {"config": {"stop": {"close": "1h"}}}}, "sets stop"),
         ({"edges": {"enabled": True, "config": {"secrets": {"master_key": "/m"}}}}, "sets secrets.master_key"),
         ({"serviceMonitor": {"enabled": True}}, "networkPolicy.adminFrom"),
+        ({"backup": {"to": "/var/backups/pspd/main"}}, "lost with its pod"),
+        ({"backup": {"to": "/var/lib/pspd/main", "existingClaim": "shared"}}, "a folder on backup.existingClaim"),
+        ({"backup": {"to": "s3:/bucket"}}, "as in s3://bucket/psp"),
+        ({"backup": {"to": "s3://bucket", "schedule": "0 3 * * *"}}, "backup.schedule"),
+        ({"backup": {"to": "s3://bucket", "keep": {"yearly": 1}}}, "yearly"),
+        ({"backup": {"keep": {"daily": 1}}}, "backup.to is not set"),
+        ({"nodes": {"config": {"backup": {"to": "/run/pspd"}}}}, "sets backup"),
     ],
 )
 def test_wrong_values_are_refused_by_name(values: Json, error: str) -> None:

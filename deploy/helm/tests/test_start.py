@@ -60,7 +60,9 @@ class Pod:
 
     def moved(self, text: str) -> str:
         """The text with the pod's folders below the root."""
-        return re.sub(r"/(etc/pspd|var/lib/pspd|run/pspd|var/run/secrets)", lambda it: f"{self.root}{it[0]}", text)
+        return re.sub(
+            r"/(etc/pspd|var/(lib|backups)/pspd|run/pspd|var/run/secrets)", lambda it: f"{self.root}{it[0]}", text
+        )
 
     def write(self, name: str, text: str) -> Path:
         """Writes a private file."""

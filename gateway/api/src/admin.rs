@@ -189,6 +189,19 @@ pub struct KnownLedger {
     pub hash: String,
     /// The month of the last stored invoice.
     pub invoice: Option<String>,
+    /// The same of the tenant's audit log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audit: Option<KnownRecords>,
+}
+
+/// How much of an audit log an earlier backup has.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct KnownRecords {
+    /// The number of records.
+    pub records: u64,
+    /// Their hash, in hex.
+    pub hash: String,
 }
 
 /// The hash of a backup, to be authenticated.

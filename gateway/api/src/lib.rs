@@ -5,6 +5,7 @@
 
 pub mod activity;
 pub mod admin;
+pub mod backups;
 pub mod document;
 pub mod entries;
 pub mod error;

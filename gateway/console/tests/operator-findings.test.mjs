@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import { runnerImport } from 'vite';
 
 const load = async (name) => (await runnerImport(join(import.meta.dirname, '../src/operator', name))).module;
+const { backupFindings } = await load('backup-findings.ts');
 const { findings } = await load('findings.ts');
 const { metricFindings, RULES } = await load('metric-findings.ts');
 
@@ -99,6 +100,22 @@ test('metrics count from the thresholds of the alerts', () => {
   };
   assert.equal(titles(22, 9.5, 0), '');
   assert.match(titles(20, 10.5, 1), /^[^;]*disk is too slow to lead; [^;]*revoked keys; A certificate[^;]*$/);
+});
+
+test('backups are findings when they fail or are six hours late, on a node that has backup.to', () => {
+  const titles = (status, steps) =>
+    backupFindings({ to: '/b', runs: { create: {}, verify: {}, prune: {}, ...steps }, ...status }, 1e9).map(
+      ({ title }) => title,
+    );
+  const failed = { verify: { error: 'an object is cut' } };
+  assert.deepEqual(titles({ due: null }), []);
+  assert.deepEqual(titles({ due: 1e9 - 5 * 3600 }), []);
+  assert.deepEqual(titles({ due: 1e9 - 7 * 3600 }), ['A backup is more than 6 hours overdue']);
+  assert.deepEqual(titles({ problem: 'no folder' }, failed), [
+    'Verifying a backup has failed',
+    'This node cannot run backups',
+  ]);
+  assert.deepEqual(titles({ to: null }, failed), []);
 });
 
 test('each metric is one that an alert uses, and so exists', () => {

@@ -7,6 +7,7 @@ use api::admin::{
     NodeChanged, Proof, ProofInput, Readiness, ReplicasChanged, ReplicasInput, Restored,
     ScrubStatus, Upgraded,
 };
+use api::backups::{BackupStatus, Compared};
 use api::invoices::{BookedCorrection, CorrectionInput, Invoice};
 use api::keys::{AddedKey, KeyInput, Keys, MadeKey, RevokedKey, RotateInput};
 use api::records::{AuditLog, ClearedEvents, RefusedEvents};
@@ -23,8 +24,8 @@ use model::status::{ClusterStatus, MasterKeyStatus, RegionRequest, RegionsReport
 use model::tenant::Plan;
 
 use self::AdminHandler::{
-    Check, Export, Live, MakeLink, Metrics, Node, Prove, Ready, Restore, ShowSignIn, SignIn,
-    SignOut, Tenancy,
+    Backups, Check, Export, Live, MakeLink, Metrics, Node, Prove, Ready, Restore, ShowSignIn,
+    SignIn, SignOut, Tenancy,
 };
 use super::PublicHandler;
 use super::openapi::parts::{
@@ -58,6 +59,8 @@ pub enum AdminHandler {
     Restore,
     /// The check that a backup's frames open.
     Check,
+    /// Like [`Self::Node`], with the operator's key.
+    Backups,
     /// The state of the console's sign-in.
     ShowSignIn,
     /// The exchange of a key or a link for the console's cookie.
@@ -104,7 +107,7 @@ impl AdminRoute {
     #[must_use]
     pub const fn needs_operator_key(&self) -> bool {
         match self.handler {
-            Tenancy | Export | Prove | Restore | Check => true,
+            Tenancy | Export | Prove | Restore | Check | Backups => true,
             Live | Ready | Metrics | Node | ShowSignIn | SignIn | SignOut | MakeLink => false,
         }
     }
@@ -224,6 +227,10 @@ pub const ADMIN_ROUTES: &[AdminRoute] = rows! {
     POST "/admin/v1/nodes/{node}/undrain" Node undrainNode "Makes a draining node active again.".console(Free)
         .ok(json::<NodeChanged>);
 
+    GET "/admin/v1/backups" Backups showBackups "Returns the state of the scheduled backups."
+        .console(Free).ok(json::<BackupStatus>);
+    POST "/admin/v1/backups/compare" Backups compareBackup "Compares a part of a backup with the cluster, and stores nothing."
+        .body(frames).ok(json::<Compared>);
     POST "/admin/v1/backup" Restore restoreBackup "Restores a part of a backup, of at most 16 MiB."
         .body(frames).ok(json::<Restored>);
     POST "/admin/v1/backup/check" Check checkBackup "Opens a part of a backup with the master key, and stores nothing."

@@ -11,15 +11,15 @@ use environment::console;
 use environment::exit::{Exit, Problem};
 use jiff::Timestamp;
 use model::format::Format;
-use model::id::{RegionId, SessionKey, TenantId};
+use model::id::{SessionKey, TenantId};
 use model::status::GroupStatus;
-use tokio::time::sleep;
 
+use super::base::base_of;
 use super::cluster_tenants::{ClusterTenants, read_tenants};
 use super::keys::{self, KeyChanges, KeyFile, NAME_KEYS, current_keys};
 use super::lists::read_list;
 use super::moved_sessions::{MovedSessions, newest, without_older};
-use super::set::{self, BackupSet, Draft, FORMAT_WITH_LEDGERS, Group};
+use super::set::{self, BackupSet, Draft, FORMAT_WITH_LEDGERS, Group, region_of};
 use super::shard::ShardReader;
 use super::source::{SourceCluster, with_retries};
 use super::store::BackupStore;
@@ -30,7 +30,7 @@ use super::{erased_tenants, ledgers, owner, proof};
 /// clocks that differ.
 const MARGIN: Duration = Duration::from_mins(10);
 /// How often a new name is tried, because other backups may begin in the same millisecond.
-const MAX_NAME_ATTEMPTS: usize = 100;
+const MAX_NAME_ATTEMPTS: u64 = 100;
 
 /// The options of a backup.
 #[derive(Clone, Copy)]
@@ -58,6 +58,25 @@ pub async fn create(
     place: &BackupStore,
     wanted: CreateOptions,
 ) -> Result<BackupSet, Problem> {
+    let (set, erasures) = create_at(servers, place, wanted, Timestamp::now()).await?;
+    if erasures.is_err() {
+        console::note(&format!(
+            "backup {} is stored: {} sessions, {} missing",
+            set.name,
+            set.sessions(),
+            set.missing
+        ));
+    }
+    erasures.map(|()| set)
+}
+
+/// The same for a backup that is named after this time. Also returns whether all erasures have reached the place.
+pub(crate) async fn create_at(
+    servers: &Http,
+    place: &BackupStore,
+    wanted: CreateOptions,
+    now: Timestamp,
+) -> Result<(BackupSet, Result<(), Problem>), Problem> {
     let mut source = SourceCluster::open(servers).await?;
     match source.missing() {
         Some(text) if wanted.partial => {
@@ -73,12 +92,34 @@ pub async fn create(
     }
     let owner = owner::claim(&source, place, wanted.foreign == ForeignPlace::Adopt).await?;
     source.keeps_keys = owner.keeps_keys();
+    // From here on, `prune` leaves alone what this backup may use.
+    let name = new_name(place, now).await?;
+    let stored = Box::pin(store(servers, place, source, owner, name.clone(), wanted)).await;
+    if stored.is_err()
+        && set::list(place)
+            .await
+            .is_ok_and(|sets| !sets.contains(&name))
+    {
+        // Otherwise a place that is full could not be pruned for a day.
+        drop(place.remove(&format!("tenants/{name}")).await);
+    }
+    stored
+}
+
+async fn store(
+    servers: &Http,
+    place: &BackupStore,
+    source: SourceCluster<'_>,
+    owner: owner::Owner,
+    name: String,
+    wanted: CreateOptions,
+) -> Result<(BackupSet, Result<(), Problem>), Problem> {
     let base = if wanted.full {
         None
     } else {
         base_of(servers, place, &source).await?
     };
-    let name = new_name(place).await?;
+
     let mut erased = KeyChanges::of(&source);
     let (mut groups, missing) =
         read_shards(&source, place, &name, base.as_ref(), &mut erased).await?;
@@ -96,15 +137,23 @@ pub async fn create(
     let tenants = Bytes::from(found.frames);
     erased_keys += erased_tenants::purge(place, &owner, Tenants::read(tenants.clone())?).await?;
     let object = format!("tenants/{name}");
+    if place.find(&object).await?.is_none() {
+        return Err(Problem::new(
+            Exit::Failed,
+            "this backup took more than a day, and `pspd backup prune` has removed its data",
+        ));
+    }
     let mut set = BackupSet {
         format,
         tenants: place.put(&object, tenants).await?,
         name,
         cluster: source.cluster.cluster.clone(),
         proof: None,
+        checksum: None,
         groups,
         records,
         missing,
+        partial: format >= set::FORMAT_SINCE_15 && source.missing().is_some(),
         draft: Draft::of(source.cluster.format),
     };
     set.proof = proof::make(servers, &set.hash()?).await?;
@@ -115,96 +164,28 @@ pub async fn create(
     place.flush().await?;
     set.store(place).await?;
     place.flush().await?;
-    if let Err(problem) = owner.check_destroyed(erased_keys) {
-        console::note(&format!(
-            "backup {} is stored: {} sessions, {missing} missing",
-            set.name,
-            set.sessions()
-        ));
-        return Err(problem);
-    }
-    Ok(set)
-}
-
-/// The last backup in this place, if it is an authentic one of this cluster.
-async fn base_of(
-    servers: &Http,
-    place: &BackupStore,
-    source: &SourceCluster<'_>,
-) -> Result<Option<BackupSet>, Problem> {
-    let Some(name) = set::list(place).await?.pop() else {
-        return Ok(None);
-    };
-    let found = BackupSet::find(place, &name).await?;
-    if found.is_none_or(|last| last.draft.is_some_and(|draft| !draft.is_readable())) {
-        console::note("the last backup cannot be read, so everything is stored again");
-        return Ok(None);
-    }
-    let last = BackupSet::load(place, Some(&name)).await?;
-    let fits = last.cluster == source.cluster.cluster && is_authentic(servers, &last).await?;
-    if !fits {
-        return Ok(None);
-    }
-    without_lost_packs(place, last).await.map(Some)
-}
-
-/// The last backup without the shards of which a pack is missing or has another size. A new backup would refer to that
-/// pack, so it stores these shards again.
-async fn without_lost_packs(
-    place: &BackupStore,
-    mut last: BackupSet,
-) -> Result<BackupSet, Problem> {
-    let of_sessions = last.groups.iter().flat_map(|group| &group.packs);
-    let mut lost = place.find_lost("data", of_sessions).await?;
-    let of_ledgers = last.ledgers().flat_map(|ledgers| &ledgers.packs);
-    lost.extend(place.find_lost("ledgers", of_ledgers).await?);
-    last.records.retain(|_, ledgers| {
-        ledgers
-            .packs
-            .iter()
-            .all(|pack| !lost.contains_key(&pack.name))
-    });
-    last.groups.retain(|group| {
-        let of_ledgers = group.ledgers.iter().flat_map(|ledgers| &ledgers.packs);
-        let mut packs = group.packs.iter().chain(of_ledgers);
-        let first = packs.find_map(|pack| lost.get_key_value(&pack.name));
-        if let Some((name, condition)) = first {
-            console::note(&format!(
-                "{name} {}, so all of {} is stored again: older backups may be damaged",
-                condition.text(),
-                group.group
-            ));
+    let has_erasures = !erased.erased.is_empty() || !found.erased.is_empty();
+    let removed = place.remove_old_keys().await.or_else(|problem| {
+        if has_erasures {
+            return Err(problem);
         }
-        first.is_none()
+        console::note(
+            "older versions of keys/ cannot be removed: an erasure will not reach these backups",
+        );
+        Ok(())
     });
-    Ok(last)
+    Ok((set, owner.check_destroyed(erased_keys).and(removed)))
 }
 
 /// Reserves a name that no other backup has.
-async fn new_name(place: &BackupStore) -> Result<String, Problem> {
-    for _ in 0..MAX_NAME_ATTEMPTS {
-        let name = Timestamp::now().strftime("%Y%m%dT%H%M%S%3fZ").to_string();
+async fn new_name(place: &BackupStore, now: Timestamp) -> Result<String, Problem> {
+    for millis in 0..MAX_NAME_ATTEMPTS {
+        let name = set::name_at(now + Duration::from_millis(millis));
         if place.reserve(&format!("tenants/{name}")).await? {
             return Ok(name);
         }
-        sleep(Duration::from_millis(1)).await;
     }
     Err(Problem::new(Exit::Unavailable, "too many backups begin at once").hint("try again"))
-}
-
-/// Whether the last backup can be the base of a new one. It must be authentic, because the new backup authenticates
-/// everything that it takes over.
-async fn is_authentic(servers: &Http, last: &BackupSet) -> Result<bool, Problem> {
-    let hash = last.hash()?;
-    let is_authentic = match &last.proof {
-        Some(proof) => matches!(proof::check(proof, servers, &hash).await, Ok(true)),
-        // Nodes of version 0.1.0 cannot authenticate backups. If this is still so, the last backup is accepted.
-        None => proof::make(servers, &hash).await?.is_none(),
-    };
-    if !is_authentic {
-        console::note("the last backup is not authenticated, so everything is stored again");
-    }
-    Ok(is_authentic)
 }
 
 /// Stores what has changed in each shard since the last backup, then looks for sessions that moved meanwhile. Also
@@ -295,12 +276,6 @@ async fn drop_older(place: &BackupStore, set: &str, groups: &mut [Group]) -> Res
     Ok(())
 }
 
-/// The region of a shard, from its name.
-pub(crate) fn region_of(group: &str) -> Option<RegionId> {
-    let region = group.strip_prefix('r')?.split('-').next()?;
-    RegionId::new(region.parse().ok()?)
-}
-
 /// Stores the keys that a shard sent. `file` was read before that. If another backup has replaced the file since, the
 /// shard is asked again, because a key may have been destroyed and removed from the file meanwhile.
 pub(crate) async fn store_keys(
@@ -349,6 +324,7 @@ pub async fn purge_erased(
     gone += erased_tenants::purge(place, &owner, Tenants::read(found.frames.into())?).await?;
     place.flush().await?;
     owner.check_destroyed(gone)?;
+    place.remove_old_keys().await?;
     match source.missing() {
         None => Ok(gone),
         Some(text) => {

@@ -7,8 +7,8 @@ use model::backup::{Frame, MAX_SELECTED_SESSIONS};
 use model::id::SessionKey;
 use model::shard::Location;
 
-use super::create::region_of;
 use super::keys::live_sessions;
+use super::set::region_of;
 use super::source::SourceCluster;
 
 /// Those of the sessions that are deleted, and not erased.

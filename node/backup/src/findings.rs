@@ -87,7 +87,7 @@ impl Findings {
         }
     }
 
-    fn name_of(&self, tenant: TenantId) -> String {
+    pub(crate) fn name_of(&self, tenant: TenantId) -> String {
         let name = self.tenant_names.get(&tenant).cloned();
         name.unwrap_or_else(|| tenant.0.to_string())
     }
@@ -146,7 +146,7 @@ impl Findings {
         }
         if self.deleted > 0 {
             console::note(&format!(
-                "{} sessions are NOT restored because they are deleted in this cluster (`deletedSessions` in the JSON output): `pspd session undelete ID` with a key of its tenant brings one back within 7 days of its deletion; after that, a restore does",
+                "{} sessions are NOT restored because they are deleted in this cluster (`deletedSessions` in the JSON output): `pspd session undelete ID` brings one back as it was last, and --replace as it was backed up",
                 self.deleted
             ));
         }

@@ -7,6 +7,8 @@
 //!
 //! A session without a key counts as erased. So a file has a checksum and says which backups it covers, which tells a
 //! lost key from a destroyed one.
+//!
+//! Each file has a copy, which follows it, and counts only if the file is missing, damaged or older.
 
 use std::collections::BTreeSet;
 use std::iter;
@@ -29,6 +31,8 @@ use environment::exit::{Exit, Problem};
 
 /// The file with the name keys of tenants.
 pub(crate) const NAME_KEYS: &str = "names";
+/// The end of a copy's name. Released programs take it for another shard's file, so they remove erased keys from it too.
+const COPY: &str = ".copy";
 /// How often a replacement is tried again because another backup was faster.
 const MAX_ATTEMPTS: usize = 20;
 /// The first row of a file. No tenant has this number.
@@ -151,6 +155,8 @@ pub(crate) struct KeyFile<'a> {
     coverage: Option<Coverage>,
     /// The version of the file when it was read.
     seen: ObjectVersion,
+    /// Whether the file and its copy differ. Either may then have a key that the other has destroyed.
+    pub(crate) differs_from_copy: bool,
 }
 
 impl<'a> KeyFile<'a> {
@@ -158,11 +164,51 @@ impl<'a> KeyFile<'a> {
     pub(crate) async fn read(place: &'a BackupStore, group: &str) -> Result<Self, Problem> {
         let name = format!("keys/{group}");
         let (bytes, seen) = place.read(&name).await?;
-        let bytes = bytes.unwrap_or_default();
-        let rows = KeyList::salvage(&bytes);
+        let copy = place
+            .find(&format!("{name}{COPY}"))
+            .await?
+            .filter(|copy| Some(copy) != bytes.as_ref());
+        let mut file = Self::parse(place, name, &bytes.unwrap_or_default(), seen);
+        if let Some(copy) = copy {
+            file.differs_from_copy = true;
+            let copy = Self::parse(place, String::new(), &copy, ObjectVersion::Missing);
+            let is_better = |other: Coverage| {
+                !file.condition.is_intact()
+                    || file.coverage.is_some_and(|own| own.newest < other.newest)
+            };
+            if copy.condition.is_intact() && copy.coverage.is_some_and(is_better) {
+                (file.keys, file.condition, file.coverage) =
+                    (copy.keys, copy.condition, copy.coverage);
+            }
+        }
+        Ok(file)
+    }
+
+    /// Gives the copy the content that the file has now, which may be that of a later backup.
+    async fn update_copy(&self) -> Result<(), Problem> {
+        let name = format!("{}{COPY}", self.name);
+        for _ in 0..MAX_ATTEMPTS {
+            let (copy, seen) = self.place.read(&name).await?;
+            let Some(bytes) = self
+                .place
+                .find(&self.name)
+                .await?
+                .filter(|bytes| Some(bytes) != copy.as_ref())
+            else {
+                return Ok(());
+            };
+            if self.place.replace(&name, bytes, &seen).await? {
+                return Ok(());
+            }
+        }
+        Err(contended(&name))
+    }
+
+    fn parse(place: &'a BackupStore, name: String, bytes: &[u8], seen: ObjectVersion) -> Self {
+        let rows = KeyList::salvage(bytes);
         let keys = rows.without(|key| key == HEADER);
         let header = rows.find(HEADER).filter(|header| header.starts_with(MARK));
-        let is_intact = rows.as_bytes() == &bytes[..]
+        let is_intact = rows.as_bytes() == bytes
             && header.is_none_or(|header| header[CHECKSUM_AT..] == checksum(header, &keys));
         let condition = if bytes.is_empty() {
             Condition::Missing
@@ -171,14 +217,15 @@ impl<'a> KeyFile<'a> {
         } else {
             Condition::Damaged
         };
-        Ok(Self {
+        Self {
             place,
             name,
             keys,
             condition,
             coverage: header.map(Coverage::read),
             seen,
-        })
+            differs_from_copy: false,
+        }
     }
 
     /// What it means that a key of this backup is not here.
@@ -289,6 +336,9 @@ impl<'a> KeyFile<'a> {
         let bytes = with_header(&keys, self.next_coverage(change).await?);
         let has_lost_keys = self.has_lost_keys().await?;
         let is_replaced = self.place.replace(&self.name, bytes, &self.seen).await?;
+        if is_replaced {
+            self.update_copy().await?;
+        }
         if is_replaced && has_lost_keys {
             console::note(&format!(
                 "{} {}, so the cluster's keys are stored again: older backups may lack the keys of sessions that have ended since",
@@ -315,15 +365,22 @@ pub(crate) async fn update(
             return Ok(gone);
         }
     }
-    let text = format!("other backups have replaced keys/{group} {MAX_ATTEMPTS} times meanwhile");
-    Err(Problem::new(Exit::Unavailable, text).hint("try again when the other backups have ended"))
+    Err(contended(&format!("keys/{group}")))
+}
+
+fn contended(file: &str) -> Problem {
+    let text = format!("other backups have replaced {file} {MAX_ATTEMPTS} times meanwhile");
+    Problem::new(Exit::Unavailable, text).hint("try again when the other backups have ended")
 }
 
 /// The shards that have a file.
-pub(crate) async fn shards(place: &BackupStore) -> Result<Vec<String>, Problem> {
-    let mut names = place.list("keys").await?;
-    names.retain(|name| name != NAME_KEYS);
-    Ok(names)
+pub(crate) async fn shards(place: &BackupStore) -> Result<BTreeSet<String>, Problem> {
+    let names = place
+        .list("keys")
+        .await?
+        .into_iter()
+        .map(|name| name.trim_end_matches(COPY).to_owned());
+    Ok(names.filter(|name| name != NAME_KEYS).collect())
 }
 
 /// Removes destroyed keys from the files of all shards, and returns how many there were. A session may have been in
@@ -334,7 +391,7 @@ pub(crate) async fn purge(place: &BackupStore, erased: &KeyChanges) -> Result<u6
     for group in shards(place).await? {
         let file = KeyFile::read(place, &group).await?;
         let has_any = file.sessions().any(|key| erased.erased.contains(&key));
-        if has_any {
+        if has_any || file.differs_from_copy {
             let ask = async || Ok(KeyChanges::default());
             gone += update(place, &group, erased.clone(), ask).await?;
         }

@@ -1,9 +1,9 @@
-//! Backs up the ledgers of a shard, and restores them. Records and closed invoices never change, so a backup stores
+//! Backs up the ledgers and audit logs of a shard, and restores them. Records and closed invoices never change, so a backup stores
 //! only those that the last one lacks, and a summary of each ledger.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::admin::{BackupInput, KnownLedger};
+use api::admin::{BackupInput, KnownLedger, KnownRecords};
 use http::Method;
 use model::backup::Frame;
 use model::id::TenantId;
@@ -50,7 +50,7 @@ async fn parts(
 async fn summaries_of(place: &BackupStore, ledgers: &Ledgers) -> Result<Summaries, Problem> {
     let summary = |(tenant, part)| match part {
         LedgerPart::Summary(summary) => Ok((tenant, summary)),
-        LedgerPart::Records(_) | LedgerPart::Invoice(_) => {
+        LedgerPart::Records(_) | LedgerPart::Invoice(_) | LedgerPart::Audit(..) => {
             Err(Problem::new(Exit::Failed, damaged(&ledgers.summaries)))
         }
     };
@@ -173,6 +173,12 @@ async fn read(
         tenant: tenant.0,
         records: summary.position.head.records,
         hash: hex::encode(summary.position.head.hash),
+        audit: Some(*summary.position.audit)
+            .filter(|audit| audit.records > 0)
+            .map(|audit| KnownRecords {
+                records: audit.records,
+                hash: hex::encode(audit.hash),
+            }),
         invoice: summary.position.invoice.map(|month| month.to_string()),
     };
     let wanted = BackupInput {
@@ -252,7 +258,7 @@ pub(crate) async fn verify(place: &BackupStore, ledgers: &Ledgers) -> Result<(),
 }
 
 /// Restores the ledgers of these tenants, if the backup has ledgers. Returns the names of those that did not get
-/// theirs.
+/// theirs. The operator has only an audit log.
 pub(crate) async fn restore(
     servers: &Http,
     place: &BackupStore,
@@ -264,7 +270,7 @@ pub(crate) async fn restore(
         return Ok(Vec::new());
     }
     let taken: BTreeSet<TenantId> = tenants.iter().map(|tenant| tenant.id).collect();
-    summaries.retain(|tenant, _| taken.contains(tenant));
+    summaries.retain(|tenant, _| taken.contains(tenant) || *tenant == TenantId::OPERATOR);
     let mut batch = Vec::new();
     for pack in set.ledgers().flat_map(|ledgers| &ledgers.packs) {
         environment::progress::say(&format!("restoring {}", pack.name));

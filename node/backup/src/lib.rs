@@ -6,9 +6,11 @@
 //! | `data/SET/GROUP-N` | a pack: frames of encrypted sessions. It never changes, and later sets use it, too |
 //! | `sums/SET/GROUP-N` | a checksum for each session in that pack. It is read only if the pack is damaged |
 //! | `lists/SET/GROUP` | the sessions of a shard, with their versions and the hashes of their content |
-//! | `ledgers/SET/GROUP`, `ledgers/SET/GROUP-N` | the summaries of a shard's ledgers; a pack of their records and closed invoices, which later sets use, too |
+//! | `ledgers/SET/GROUP`, `ledgers/SET/GROUP-N` | the summaries of a shard's ledgers; a pack of their records, closed invoices and audit records, which later sets use, too |
 //! | `keys/GROUP` | the keys of all sessions of all sets, without erased ones. Each backup replaces it |
 //! | `keys/names` | the name keys of tenants that are pinned to regions, in the same way |
+//! | `keys/….copy` | the second copy of each |
+//! | `id` | what tells the place of scheduled backups from another one of the same name |
 //! | `owner.json` | the cluster that may write here |
 //! | `new/N` | in a folder only: an object that is being written. It is renamed when it is complete |
 //! | `lock` | in a folder only: a process locks it while it replaces `owner.json` or an object below `keys` |
@@ -22,11 +24,11 @@
 //! - No session in it can be decrypted without the cluster's master key. That key also authenticates the set
 //!   (`proof.rs`).
 //! - The next backup, or `pspd backup forget`, removes the keys of erased sessions from `keys`. Then no older set can
-//!   decrypt them. So the store must not keep old versions of the objects in `keys`. A cluster that got the place by a
+//!   decrypt them. Older versions of these objects are removed, too. A cluster that got the place by a
 //!   restore keeps these keys and fails, until it adopts the place (`owner.rs`).
-//!
-//! Audit logs are not part of a backup: they have their own exports.
 
+mod base;
+pub mod catalog;
 mod check;
 mod cluster_tenants;
 pub mod create;
@@ -40,7 +42,9 @@ mod moved_sessions;
 mod owner;
 mod packs;
 pub mod proof;
+pub mod prune;
 pub mod restore;
+pub mod schedule;
 mod send;
 pub mod set;
 mod shard;

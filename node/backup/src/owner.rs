@@ -234,6 +234,18 @@ async fn add_successor(
     Err(contended())
 }
 
+/// The clusters that the owner has replaced for good, after a restore of their backups.
+pub(crate) async fn replaced_clusters(place: &BackupStore) -> BTreeSet<String> {
+    let owner = match Owner::read(place).await {
+        Ok((Some(owner), _)) => Some(owner),
+        _ => Owner::by_backups(place).await.ok().flatten(),
+    };
+    owner
+        .filter(|owner| !owner.keeps_keys())
+        .unwrap_or_default()
+        .predecessors
+}
+
 /// Warns if a backup may be that of a drill. A restore does not depend on [`OBJECT`].
 pub(crate) async fn warn_of_drill(place: &BackupStore, set: &BackupSet) {
     if let Ok((Some(owner), _)) = Owner::read(place).await

@@ -169,6 +169,12 @@ impl<'a> PackReader<'a> {
         findings: &mut Findings,
     ) -> Result<Self, Problem> {
         let keys = KeyFile::read(place, &group.group).await?;
+        if keys.differs_from_copy && keys.condition.is_intact() {
+            console::note(&format!(
+                "one of the two copies of {} is damaged or behind: the next backup renews it",
+                keys.name
+            ));
+        }
         // Early releases wrote an empty file for a shard without sessions.
         if keys.condition != Condition::Missing || group.sessions > 0 {
             findings.add_object(&keys.name, keys.condition);

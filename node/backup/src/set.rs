@@ -1,10 +1,12 @@
 //! The table of contents of a backup.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::admin::Proof;
+use jiff::Timestamp;
 use model::format::Format;
+use model::id::RegionId;
 use serde::{Deserialize, Serialize};
 
 use super::lists::{SessionList, decode_entry};
@@ -18,7 +20,7 @@ const FORMAT: u32 = 1;
 pub(crate) const FORMAT_WITH_LEDGERS: u32 = 2;
 /// The format of backups of clusters from format 15 on. pspd 0.9.0 cannot decode all of their sessions, and refuses
 /// this number. It also writes no incremental backup after one, which would ignore the owner of the place.
-const FORMAT_SINCE_15: u32 = 3;
+pub(crate) const FORMAT_SINCE_15: u32 = 3;
 
 /// The format of the backups of a cluster that writes this format.
 pub(crate) fn format_for(cluster: Format) -> u32 {
@@ -52,9 +54,15 @@ pub struct BackupSet {
     /// The number of sessions that it lacks, because they were moving whenever they were looked for.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub missing: u64,
+    /// Whether it lacks shards that did not answer. Backups of clusters before format 15 do not say so.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub partial: bool,
     /// Set if the cluster wrote a format that was not released.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub draft: Option<Draft>,
+    /// The hash of all the rest, which shows damage without a master key. Since format 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checksum: Option<String>,
 }
 
 /// A draft of a format. A program of another draft would misread its sessions and tenants.
@@ -138,6 +146,10 @@ impl BackupSet {
                 );
                 Err(Problem::new(Exit::Failed, text))
             }
+            _ if set.is_damaged() => Err(Problem::new(
+                Exit::Failed,
+                format!("sets/{name}.json was changed or is damaged: it is not what was backed up"),
+            )),
             FORMAT..=FORMAT_SINCE_15 => Ok(set),
             other => Err(Problem::new(
                 Exit::Failed,
@@ -151,13 +163,23 @@ impl BackupSet {
     /// Reads a table of contents of any format, to learn its cluster and its lists. `None` if it is damaged.
     pub(crate) async fn find(place: &BackupStore, name: &str) -> Result<Option<Self>, Problem> {
         let text = place.find(&format!("{FOLDER}/{name}.json")).await?;
-        Ok(text.and_then(|text| serde_json::from_slice(&text).ok()))
+        Ok(text
+            .and_then(|text| serde_json::from_slice::<Self>(&text).ok())
+            .filter(|set| !set.is_damaged()))
     }
 
     /// The number of its sessions.
     pub fn sessions(&self) -> u64 {
         let counts = self.groups.iter().map(|group| group.sessions);
         counts.fold(0, u64::saturating_add)
+    }
+
+    /// The regions of its shards.
+    pub fn regions(&self) -> BTreeSet<RegionId> {
+        self.groups
+            .iter()
+            .filter_map(|group| region_of(&group.group))
+            .collect()
     }
 
     /// The ledgers of all groups.
@@ -168,15 +190,53 @@ impl BackupSet {
             .chain(self.records.values())
     }
 
+    /// All objects that it needs, but for its table of contents and the keys.
+    pub(crate) fn objects(&self) -> impl Iterator<Item = &Object> {
+        let of_groups = self
+            .groups
+            .iter()
+            .flat_map(|group| group.packs.iter().chain([&group.list]));
+        let of_ledgers = self
+            .ledgers()
+            .flat_map(|ledgers| ledgers.packs.iter().chain([&ledgers.summaries]));
+        of_groups.chain(of_ledgers).chain([&self.tenants])
+    }
+
     /// The hash of the table of contents without the proof.
     pub(crate) fn hash(&self) -> Result<String, Problem> {
-        let all = Self {
+        Self {
             proof: None,
             ..self.clone()
-        };
-        let text = serde_json::to_vec(&all);
+        }
+        .sum()
+    }
+
+    fn is_damaged(&self) -> bool {
+        let has_one = self.format == FORMAT_SINCE_15
+            || self.format < FORMAT_SINCE_15 && self.checksum.is_some();
+        has_one && self.checksum != self.sum().ok()
+    }
+
+    fn sum(&self) -> Result<String, Problem> {
+        let text = serde_json::to_vec(&Self {
+            checksum: None,
+            ..self.clone()
+        });
         let text = text.or_problem(Exit::Failed, || "cannot write the backup")?;
         Ok(blake3::hash(&text).to_hex().to_string())
+    }
+
+    /// Fails if shards or sessions are missing.
+    pub fn check_whole(&self) -> Result<(), Problem> {
+        if self.partial {
+            let text = format!(
+                "backup {} is partial: it lacks the shards that did not answer",
+                self.name
+            );
+            return Err(Problem::new(Exit::Unavailable, text)
+                .hint("`pspd backup ls` shows which backups are whole"));
+        }
+        self.check_complete()
     }
 
     /// Fails if sessions are missing, and says how many.
@@ -194,7 +254,11 @@ impl BackupSet {
 
     /// Stores the table of contents. This makes the backup complete.
     pub(crate) async fn store(&self, place: &BackupStore) -> Result<(), Problem> {
-        let text = serde_json::to_vec_pretty(self);
+        let checksum = Some(self.sum()?).filter(|_| self.format >= FORMAT_SINCE_15);
+        let text = serde_json::to_vec_pretty(&Self {
+            checksum,
+            ..self.clone()
+        });
         let text = text.or_problem(Exit::Failed, || "cannot write the backup")?;
         let name = format!("{FOLDER}/{}.json", self.name);
         place.put(&name, text.into()).await.map(drop)
@@ -217,6 +281,25 @@ impl BackupSet {
 /// The problem of a command that needs a backup in a place without any.
 pub(crate) fn no_backup() -> Problem {
     Problem::new(Exit::NotFound, "there is no backup in this place")
+        .hint("is its name spelled right, and is its disk mounted?")
+}
+
+/// The name of a backup that begins at this time.
+pub(crate) fn name_at(time: Timestamp) -> String {
+    time.strftime("%Y%m%dT%H%M%S%3fZ").to_string()
+}
+
+/// The second in which the backup with this name began. `None` if no backup has such a name.
+pub(crate) fn time_of(name: &str) -> Option<Timestamp> {
+    let seconds = name
+        .get(..15)
+        .filter(|_| name.len() <= 19 && name.ends_with('Z'))?;
+    Timestamp::strptime("%Y%m%dT%H%M%S%z", format!("{seconds}+0000")).ok()
+}
+
+/// The name of the backup that has stored an object.
+pub(crate) fn writer_of(object: &str) -> &str {
+    object.split('/').nth(1).unwrap_or_default()
 }
 
 /// The names of all backups, the oldest first.
@@ -249,4 +332,10 @@ impl ContentHash {
     pub(crate) fn text(self) -> String {
         self.0.iter().map(|part| format!("{part:016x}")).collect()
     }
+}
+
+/// The region of a shard, from its name.
+pub(crate) fn region_of(group: &str) -> Option<RegionId> {
+    let region = group.strip_prefix('r')?.split('-').next()?;
+    RegionId::new(region.parse().ok()?)
 }

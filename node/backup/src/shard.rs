@@ -186,6 +186,7 @@ impl<'a> ShardReader<'a> {
                 | Frame::NameKey(..)
                 | Frame::RestoreWebhooks(..)
                 | Frame::RemovedRegion(_)
+                | Frame::Overwrite
                 | Frame::ChunkHash(..)
                 | Frame::Ledger(..)
                 | Frame::TenantBeforeLedger(..)

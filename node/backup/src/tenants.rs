@@ -9,8 +9,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use environment::exit::{Exit, OrProblem as _, Problem};
 use model::backup::Frame;
-use model::id::TenantId;
-use model::tenant::{Plans, Tenant, is_sealed};
+use model::id::{RegionId, TenantId};
+use model::tenant::{Plans, ReplicationSettings, Tenant, is_sealed};
+
+use super::set::BackupSet;
 
 /// Plans, tenants and API keys of a backup, or of a cluster.
 #[derive(Default)]
@@ -61,6 +63,45 @@ impl Tenants {
             && (is_sealed(&tenant.title)
                 || tenant.has_sealed_members()
                 || self.keys.iter().any(is_sealed_key))
+    }
+
+    /// Drops all tenants but the one with this name.
+    pub(crate) fn keep_only(&mut self, name: &str) -> Result<(), Problem> {
+        self.all.retain(|_, tenant| tenant.name == name);
+        self.keys
+            .retain(|(tenant, _)| self.all.contains_key(tenant));
+        if self.all.is_empty() {
+            return Err(
+                Problem::new(Exit::NotFound, format!("the backup has no tenant `{name}`"))
+                    .hint("`pspd tenant ls` shows the names of the cluster's tenants"),
+            );
+        }
+        Ok(())
+    }
+
+    /// Makes them fit into a cluster of one region, as if the backup's other regions were removed.
+    pub(crate) fn gather_in(&mut self, region: RegionId, set: &BackupSet) {
+        self.removed_regions
+            .extend(set.regions().into_iter().map(Frame::RemovedRegion));
+        for tenant in self.all.values_mut() {
+            let own = &mut tenant.residency;
+            own.allowed = Vec::from_iter(own.is_pinned().then_some(region));
+            (own.ledger_region, own.data_regions) = (region, own.allowed.clone());
+            tenant.replication = ReplicationSettings::default();
+        }
+    }
+
+    /// Fails with the reason if another one of these has the tenant's number or name.
+    pub(crate) fn has_room_for(&self, tenant: &Tenant) -> Result<(), String> {
+        let is_taken = !self.has(tenant)
+            && self
+                .all
+                .values()
+                .any(|other| other.id == tenant.id || other.name == tenant.name);
+        if is_taken {
+            return Err("another tenant has this number or name".to_owned());
+        }
+        Ok(())
     }
 
     /// Whether these include this tenant.

@@ -28,6 +28,20 @@ pub struct Verified {
 }
 
 impl Verified {
+    /// Fails if anything is damaged, or was not opened.
+    pub(crate) fn check_opened(&self) -> Result<(), Problem> {
+        if self.not_opened > 0 {
+            return Err(Problem::new(
+                Exit::Unavailable,
+                format!(
+                    "{} sessions were not opened: the node's log says why",
+                    self.not_opened
+                ),
+            ));
+        }
+        self.check_intact()
+    }
+
     /// Fails if anything is damaged.
     pub fn check_intact(&self) -> Result<(), Problem> {
         let hint = "`pspd backup create --full` makes an intact backup; a restore of this one leaves out what is damaged";

@@ -15,9 +15,10 @@ use super::ledgers::Summaries;
 use super::send::send_one;
 
 /// The state of restored endpoints.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub enum WebhookMode {
     /// Their events are only queued.
+    #[default]
     Paused,
     /// They get their events. This also resumes those of an earlier restore.
     Resumed,

@@ -124,6 +124,9 @@ pspd backup forget --to /mnt/backups/psp
 pspd backup ls --from s3://bucket/psp
 pspd backup verify --from /mnt/backups/psp
 pspd backup restore --from /mnt/backups/psp
+pspd backup restore --from /mnt/psp --tenant acme --session @shop --replace
+pspd backup prune --to /mnt/backups/psp --keep-daily 14 --dry-run
+pspd backup drill --from /mnt/backups/psp --master-key-file master-key
 pspd profile set prod --endpoint https://psp.example.com --key-file prod.key
 pspd profile use prod
 pspd profile use --none

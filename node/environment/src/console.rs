@@ -3,6 +3,7 @@
 //! If the reader closes the pipe, output ends without an error.
 
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};
+use std::sync::OnceLock;
 
 use crate::exit::{Exit, Problem, chain};
 use crate::progress;
@@ -29,8 +30,20 @@ pub fn line(text: &str) -> io::Result<()> {
     out(format!("{text}\n").as_bytes())
 }
 
-/// Writes a note for people to standard error.
+/// Where notes go instead of standard error.
+static NOTE_SINK: OnceLock<fn(&str)> = OnceLock::new();
+
+/// Sends all later notes to a node's log.
+pub fn send_notes_to(log: fn(&str)) {
+    NOTE_SINK.get_or_init(|| log);
+}
+
+/// Writes a note for people to standard error, or to a node's log.
 pub fn note(text: &str) {
+    NOTE_SINK.get().copied().unwrap_or(write_note)(text);
+}
+
+fn write_note(text: &str) {
     // If standard error is closed, the note is lost.
     drop(progress::interrupt(|| {
         writeln!(io::stderr().lock(), "pspd: {text}")
@@ -72,8 +85,8 @@ pub fn ask(question: &str) -> Option<bool> {
 
 /// Prints why a command failed, and what to do about it.
 pub fn error(problem: &Problem) {
-    note(&format!("error: {}", chain(problem)));
+    write_note(&format!("error: {}", chain(problem)));
     if let Some(hint) = problem.advice() {
-        note(&format!("hint: {hint}"));
+        write_note(&format!("hint: {hint}"));
     }
 }

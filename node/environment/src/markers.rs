@@ -8,6 +8,9 @@ pub const REMOVED_FILE: &str = "removed";
 /// Marker file in the data folder. It says that the present disk must not be used any more, and why.
 pub const REBUILD_FILE: &str = "rebuild";
 
+/// Marker file in the data folder, from `pspd recover` until the node has bound all names again.
+pub const RECOVERED_FILE: &str = "recovered";
+
 /// Tells supervisors and operators that this data folder is of no more use.
 ///
 /// # Errors

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use api::admin::{CompactStatus, MasterKeyInput, NodeChanged, ScrubStatus, Upgraded};
+use api::backups::{BackupStatus, Compared};
 use async_trait::async_trait;
 use bytes::Bytes;
 use gateway::{AdminHooks, AdminReply, AdminRequest, ByteStream};
@@ -113,6 +114,12 @@ pub(crate) trait AdminApi: Send + Sync {
     /// Makes a draining node active again.
     async fn undrain(&self, node: NodeId) -> Result<(), AdminError>;
 
+    /// The state of the scheduled backups.
+    fn backups(&self) -> Result<BackupStatus, AdminError>;
+
+    /// Compares the frames of a backup with the cluster.
+    async fn compare_backup(&self, frames: Bytes) -> Result<Compared, AdminError>;
+
     /// Streams the backup of one group.
     async fn export(&self, group: &str, request: ExportRequest) -> Result<ByteStream, Failure>;
 
@@ -177,6 +184,10 @@ impl Hooks {
                 })?;
                 store.change_region(request).await?;
                 json_reply(200, &store.region_status().await?)
+            }
+            ("backups", &Method::GET, _) => json_reply(200, &store.backups()?),
+            ("backups/compare", &Method::POST, _) => {
+                json_reply(200, &store.compare_backup(request.body).await?)
             }
             ("regions/replicas", &Method::POST, _) => replicas::set(&**store, &request.body).await,
             ("master-key", &Method::POST, _) => {
@@ -310,7 +321,8 @@ impl AdminHooks for Hooks {
     async fn admin(&self, request: AdminRequest) -> AdminReply {
         let method = request.method.clone();
         let path = request.path.clone();
-        let changes = !matches!(request.method, Method::GET | Method::HEAD);
+        let changes =
+            !matches!(request.method, Method::GET | Method::HEAD) && path != "backups/compare";
         let act = format!("{method} {path}");
         // A grant, such as a join token, is audited before it is given. It does not fail with the audit log, because an
         // operator may need it to repair the cluster.

@@ -120,6 +120,16 @@ impl AdminApi for Fake {
         Err(starting())
     }
 
+    fn backups(&self) -> Result<BackupStatus, AdminError> {
+        Ok(BackupStatus::default())
+    }
+
+    async fn compare_backup(&self, _: Bytes) -> Result<Compared, AdminError> {
+        Ok(Compared {
+            sessions: Vec::new(),
+        })
+    }
+
     async fn check_backup(&self, _: Bytes) -> Result<Vec<Unopened>, Failure> {
         Ok(Vec::new())
     }

@@ -14,13 +14,14 @@
 //! gateway, so that no client waits for them.
 
 use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use environment::clock::SystemClock;
 use environment::config::{Config, SecretFiles};
 use environment::exit::{Exit, OrProblem as _, Problem, chain};
-use environment::markers::mark_removed;
+use environment::markers::{RECOVERED_FILE, mark_removed};
 use environment::secrets::{
     RELOAD_INTERVAL, SecretError, read_api_key, read_key, read_master_keys, run_master_key_command,
 };
@@ -36,6 +37,7 @@ use service::{KeyRing, MasterKey, Service, ServiceConfig, TenantStore};
 use tokio::time::{Instant, interval, sleep, timeout};
 
 use crate::admin::Hooks;
+use crate::backups::ScheduledBackups;
 use crate::host_admin::HostAdmin;
 use crate::metrics::Registry;
 use crate::sso::OidcProvider;
@@ -48,6 +50,10 @@ mod groups;
 
 /// How long a node that stops may take to store the last uses of sessions and API keys.
 const LAST_USES_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// For how long, and how often, a recovered node tries again to bind its names.
+const BINDING_TIMEOUT: Duration = Duration::from_mins(5);
+const BINDING_PAUSE: Duration = Duration::from_millis(200);
 
 /// Runs a node until a signal stops it or it cannot continue.
 ///
@@ -94,6 +100,7 @@ impl Node {
         let hooks = Arc::new(Hooks::new(registry.clone()));
 
         let secrets = gateway_secrets(config)?;
+        crate::backups::check(config)?;
         let needs_master_key = join::needs_master_key(config);
         let keys = if needs_master_key {
             key_ring(config)?
@@ -104,6 +111,10 @@ impl Node {
         let region = RegionId::new(config.cluster.region).expect("the configuration is validated");
         let time = Arc::<ClusterClock>::clone(&clock);
         let service = Service::new(service_config(config), region, keys, time);
+        let recovered = Some(config.data.join(RECOVERED_FILE)).filter(|marker| marker.exists());
+        if recovered.is_some() {
+            service.hold_names();
+        }
 
         let sessions = Arc::<Service>::clone(&service);
         let tenancy = Arc::<TenantStore>::clone(service.tenancy());
@@ -127,16 +138,14 @@ impl Node {
         tracing::info!(http = %addresses.http, admin = %addresses.admin, "gateway listens");
 
         let host = Arc::new(groups::start_or_rebuild(config, wall, &service).await?);
-        let retained = retained::find(config)?;
-        for (old, replicas) in retained.replicas {
-            host.retain(old, replicas).await;
-        }
-        for (old, log) in retained.logs {
-            host.retain_log(old, log);
-        }
+        serve_retained(config, &host).await?;
         host.sync_clock(&clock);
-        let own = Arc::<Service>::clone(&service);
-        hooks.attach(Box::new(HostAdmin::new(Arc::clone(&host), own)));
+        let backups = Arc::new(ScheduledBackups::new(
+            config,
+            host.node(),
+            Arc::clone(&service),
+            clock,
+        )?);
 
         let mut tasks = Tasks::default();
         let scaling = crate::scale::run(config.clone(), Arc::clone(&host), registry.clone());
@@ -159,6 +168,16 @@ impl Node {
         if let Some(sink) = UsageSink::from_config(config, &service)? {
             tasks.start("sink", sink.run());
         }
+        // Until then the node says that it starts, and no other one can join.
+        if let Some(marker) = recovered {
+            bind_all_names(&service, &marker).await?;
+        }
+        hooks.attach(Box::new(HostAdmin::new(
+            Arc::clone(&host),
+            Arc::clone(&service),
+            Arc::clone(&backups),
+        )));
+        tasks.start("backups", backups.run());
         tracing::info!(node = %host.node(), took = ?began.elapsed(), "node started");
         Ok(Self {
             hooks,
@@ -237,6 +256,35 @@ impl Node {
         close_groups(&self.host, config).await;
         tracing::info!(took = ?began.elapsed(), "node stopped");
     }
+}
+
+/// Gives the host what the node has kept from before a rebuild.
+async fn serve_retained(config: &Config, host: &Host) -> Result<(), Problem> {
+    let retained = retained::find(config)?;
+    for (old, replicas) in retained.replicas {
+        host.retain(old, replicas).await;
+    }
+    for (old, log) in retained.logs {
+        host.retain_log(old, log);
+    }
+    Ok(())
+}
+
+/// Completes a recovery, and removes its marker.
+async fn bind_all_names(service: &Service, marker: &Path) -> Result<(), Problem> {
+    let end = Instant::now() + BINDING_TIMEOUT;
+    while let Err(error) = service.bind_all_names().await {
+        if Instant::now() > end {
+            let problem =
+                Problem::new(Exit::Fatal, "cannot bind the names after a recovery").because(error);
+            return Err(problem.hint("if `pspd recover --accept-loss` broke off, run it again"));
+        }
+        tracing::info!(%error, "the names are not bound again yet");
+        sleep(BINDING_PAUSE).await;
+    }
+    std::fs::remove_file(marker)
+        .and_then(|()| std::fs::File::open(marker.with_file_name("."))?.sync_all())
+        .or_problem(Exit::Fatal, || "cannot write to the data folder")
 }
 
 async fn close_groups(host: &Host, config: &Config) {

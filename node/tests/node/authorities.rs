@@ -87,6 +87,13 @@ async fn clients_trust_the_authorities_of_the_system_and_work_without_any() {
     assert!(has_got("GET /api/"));
     cluster.fails("backup ls --from s3://bucket/psp");
     assert!(has_got("GET /bucket"));
+    let mut with_bundle = cluster.command("backup ls --from s3://other/psp");
+    with_bundle
+        .env("SSL_CERT_FILE", &empty)
+        .env("AWS_CA_BUNDLE", &trusted)
+        .output()
+        .unwrap();
+    assert!(has_got("GET /other"));
     let clients = Clients::of(&cluster);
     clients.create(0, clients.key("payg")).await;
     let is_sent = async || has_got("POST /in ").then_some(());

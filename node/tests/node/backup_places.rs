@@ -101,6 +101,12 @@ async fn damage_fails_a_verification_and_a_restore_names_the_sessions_that_it_co
     let verify = format!("backup verify --from {place} -o json");
 
     let keys = folder.path().join("keys");
+    for file in by_size(&keys)
+        .iter()
+        .filter(|file| file.extension().is_some())
+    {
+        fs::remove_file(file).expect("a copy is removed");
+    }
     let files = by_size(&keys);
     let (largest, intact) = (&files[0], fs::read(&files[0]).expect("read"));
     for gone in [&keys, largest, &keys.join("names")] {

@@ -27,7 +27,7 @@ fn is_even(status: &ClusterStatus, nodes: usize) -> bool {
         && is_within_one(&|node| shards().filter(|it| it.leader == Some(node.id)).count())
 }
 
-async fn until_even(cluster: &Cluster, nodes: usize) -> ClusterStatus {
+pub(crate) async fn until_even(cluster: &Cluster, nodes: usize) -> ClusterStatus {
     until("replicas and leaderships are even", async || {
         Some(status(cluster)).filter(|status| is_even(status, nodes))
     })

@@ -80,8 +80,10 @@ pub(super) fn edge_may_propose(edge: NodeId, command: &MetaCommand) -> bool {
         | MetaCommand::AddSharedToken { .. }
         | MetaCommand::SetRegionReplicas { .. }
         | MetaCommand::Region(_)
+        | MetaCommand::ConfirmCopies(_)
         | MetaCommand::AddOutages(..)
         | MetaCommand::Records(_)
+        | MetaCommand::SetBackupSchedule(_)
         | MetaCommand::Phase(_) => false,
     }
 }

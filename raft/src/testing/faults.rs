@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::TaskTracker;
 
 use super::{Cluster, Machine, PATIENCE};
-use crate::host::recovery::{RecoveryError, RecoveryReport, recover_on};
+use crate::host::recovery::{RecoveryError, RecoveryReport, Survivor, recover_from};
 use crate::host::{Engines, HostHandle, LogWriter};
 use crate::transport::testing::Net;
 
@@ -158,9 +158,30 @@ impl Cluster {
         node: NodeId,
         accept_loss: bool,
     ) -> Result<RecoveryReport, RecoveryError> {
-        let machine = self.machine(node);
-        let engines = machine.engines(node, self.rocksdb.as_deref());
-        recover_on(&engines, self.tuning.log.clone(), accept_loss)
+        self.recover_with(node, &[], accept_loss)
+    }
+
+    /// The same with the disks of other survivors.
+    ///
+    /// # Errors
+    /// As the recovery.
+    pub fn recover_with(
+        &self,
+        node: NodeId,
+        others: &[NodeId],
+        accept_loss: bool,
+    ) -> Result<RecoveryReport, RecoveryError> {
+        let open = |&node: &NodeId| {
+            Survivor::open(
+                self.machine(node).engines(node, self.rocksdb.as_deref()),
+                self.tuning.log.clone(),
+            )
+        };
+        recover_from(
+            open(&node)?,
+            &others.iter().map(open).collect::<Result<Vec<_>, _>>()?,
+            accept_loss,
+        )
     }
 
     /// Cuts the power of a machine on which no host runs. `keeps` says what stays of its unsynced writes.

@@ -143,3 +143,37 @@ async fn a_survivor_whose_state_is_ahead_of_its_log_loses_nothing_of_either() {
     must_serve(&mut cluster).await;
     cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_survivor_that_is_behind_gets_the_newest_replicas_however_often_that_breaks_off() {
+    let mut cluster = Cluster::started(44, 3, 2).await;
+    cluster
+        .until("the nodes know their cluster", |cluster| {
+            [SURVIVOR, LOST[0]]
+                .iter()
+                .all(|node| crate::node_files::read_map(&*cluster.own_disk(*node)).is_some())
+        })
+        .await;
+    cluster.stop(SURVIVOR).await;
+    for id in 0..WRITES {
+        cluster.write(shard(0), id, b"kept").await;
+        cluster.write(shard(1), id, b"kept, too").await;
+    }
+    for node in LOST {
+        cluster.kill(node, CrashKeeps::Nothing).await;
+    }
+    let mut syncs = 0;
+    loop {
+        cluster.log_disk(SURVIVOR).interrupt_sync(syncs);
+        let ended = cluster.recover_with(SURVIVOR, &LOST[..1], true);
+        cluster.cut_power(SURVIVOR, CrashKeeps::Nothing);
+        if matches!(ended, Err(RecoveryError::GivenUp(_))) {
+            break;
+        }
+        syncs += 1;
+        assert!(syncs < 100, "{ended:?}");
+    }
+    assert!(syncs > 3);
+    must_serve(&mut cluster).await;
+    cluster.stop_all().await;
+}

@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 
 use bincode::{Decode, Encode};
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::codec::{self, Blob, CodecError};
 use crate::id::{ChunkId, RegionId, SessionId, SessionKey, TenantId, Version};
@@ -63,6 +65,52 @@ pub enum Frame {
     RestoreWebhooks(TenantId, WebhookBackup),
     /// A region that was removed. Ids may still name it. Since format 15.
     RemovedRegion(RegionId),
+    /// For a restore: the sessions of this request also replace later writes and deletions. Since format 15.
+    Overwrite,
+}
+
+/// How a cluster's session differs from the one in a backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Difference {
+    /// The cluster knows nothing of it.
+    Missing,
+    /// It has the backup's content.
+    Same,
+    /// The backup has a later write.
+    Older,
+    /// It was written after the backup.
+    Changed,
+    /// It was deleted.
+    Deleted,
+    /// It was erased.
+    Erased,
+}
+
+impl Difference {
+    /// Whether a restore replaces what the cluster has.
+    #[must_use]
+    pub const fn is_replaced(self, overwrites: bool) -> bool {
+        match self {
+            Self::Older => true,
+            Self::Changed | Self::Deleted => overwrites,
+            Self::Missing | Self::Same | Self::Erased => false,
+        }
+    }
+}
+
+/// A session of a backup, compared with a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Comparison {
+    /// Its name in the backup.
+    pub name: Option<String>,
+    /// What the cluster has of it.
+    pub found: Difference,
+    /// The id of the session that has this name in the cluster.
+    pub name_holder: Option<String>,
+    /// Whether that is another session, which was written later.
+    pub has_newer_namesake: bool,
 }
 
 /// A session or name key of a backup that a node cannot open.
@@ -121,6 +169,7 @@ impl Frame {
             | Self::Tenant(_)
             | Self::ApiKey(..)
             | Self::End(_)
+            | Self::Overwrite
             | Self::RemovedRegion(_)
             | Self::NameKey(..)
             | Self::Located(..)
@@ -159,19 +208,24 @@ impl Frame {
 
 /// A hash of a session's encrypted content. It stays the same wherever the session is restored.
 #[must_use]
-pub fn content_hash(
+pub fn content_hash(key: SessionKey, arrival: &SessionTransfer, chunks: &[Blob]) -> [u8; 32] {
+    sealed_hash(key, &arrival.live.summary, &arrival.body, chunks)
+}
+
+pub(crate) fn sealed_hash(
     SessionKey { tenant, session }: SessionKey,
-    arrival: &SessionTransfer,
+    summary: &Blob,
+    body: &Body,
     chunks: &[Blob],
 ) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&tenant.0.to_be_bytes());
     hasher.update(session.as_bytes());
-    let sealed = match &arrival.body {
+    let sealed = match body {
         Body::Inline(body) => body,
         Body::Chunked { manifest, .. } => manifest,
     };
-    for part in [&arrival.live.summary, sealed].into_iter().chain(chunks) {
+    for part in [summary, sealed].into_iter().chain(chunks) {
         hasher.update(&part.0.len().to_le_bytes());
         hasher.update(&part.0);
     }

@@ -11,6 +11,21 @@ pub fn shard_of(slot: Slot, shards: u16) -> ShardId {
     ShardId(u16::try_from(index).unwrap_or(u16::MAX))
 }
 
+/// The first and the last id that can be born in a group, in a region of so many shards. `None` unless it is a shard.
+#[must_use]
+pub fn id_range(group: GroupId, shards: u16) -> Option<[SessionId; 2]> {
+    let region = group.region()?;
+    let slots = || {
+        (0..1 << Slot::BITS)
+            .map(Slot::wrapping)
+            .filter(|slot| GroupId::Shard(region, shard_of(*slot, shards)) == group)
+    };
+    Some([
+        SessionId::new(region, slots().next()?, [0; 16]),
+        SessionId::new(region, slots().next_back()?, [0xFF; 16]),
+    ])
+}
+
 /// The group of a session in its birth region.
 #[must_use]
 pub fn birth_group(session: SessionId, shards: u16) -> GroupId {

@@ -215,6 +215,10 @@ pub enum Key {
     ChangedRecord(TenantId, u64),
     /// The last change of API keys that a directory has of each record group (a `BTreeMap<GroupId, u64>`).
     ApiKeysFollowed,
+    /// The state of the scheduled backups (`meta::ScheduleState`), in the meta group.
+    BackupSchedule,
+    /// The last record that restores have added to a tenant's audit log, by the id of their cluster (a `BTreeMap<[u8; 16], u64>`).
+    AuditImported(TenantId),
 }
 
 /// An item that a sweep examines when it is due. The item's own record decides what happens.

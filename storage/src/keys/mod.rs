@@ -205,6 +205,8 @@ pub fn encode(key: &Key) -> KeyBytes {
         Key::SettledRights(tenant) => of_tenant(kind::SETTLED_RIGHTS, *tenant),
         Key::ChangedRecord(tenant, number) => numbered(kind::CHANGED_RECORD, *tenant, *number),
         Key::ApiKeysFollowed => KeyBytes::new(kind::API_KEYS_FOLLOWED),
+        Key::BackupSchedule => KeyBytes::new(kind::BACKUP_SCHEDULE),
+        Key::AuditImported(tenant) => of_tenant(kind::AUDIT_IMPORTED, *tenant),
         Key::Target(group) => KeyBytes::new(kind::TARGET).and(&group.to_raw().to_be_bytes()),
         Key::TokenUses(hash) => KeyBytes::new(kind::TOKEN_USES).and(hash),
         Key::Revision(tenant, id, at) => versioned(KeyBytes::new(kind::REVISION), *tenant, id, *at),
@@ -290,7 +292,7 @@ pub fn decode(bytes: &[u8]) -> Result<Key, InvalidKey> {
 /// The smallest key of each kind, in order. Scans from each of them visit all keys.
 #[must_use]
 #[expect(clippy::too_many_lines, reason = "a line for each kind")]
-pub fn first_of_kinds() -> [Key; 91] {
+pub fn first_of_kinds() -> [Key; 93] {
     let (tenant, slot, hash) = (TenantId(0), Slot::wrapping(0), [0; 32]);
     let (id, chunk) = (SessionId::from_bytes([0; 16]), ChunkId([0; 16]));
     let version = Version::ZERO;
@@ -387,6 +389,8 @@ pub fn first_of_kinds() -> [Key; 91] {
         Key::SettledRights(tenant),
         Key::ChangedRecord(tenant, 0),
         Key::ApiKeysFollowed,
+        Key::BackupSchedule,
+        Key::AuditImported(tenant),
     ]
 }
 

@@ -197,6 +197,12 @@ impl Reader<'_> {
             }
             kind::WEBHOOK_RESULTS => Key::WebhookResults(self.tenant()?, self.number()?),
             kind::HEARTBEAT => Key::Heartbeat,
+            kind => return self.records_key(kind),
+        })
+    }
+
+    fn records_key(&mut self, kind: u8) -> Option<Key> {
+        Some(match kind {
             kind::RECORD_PLACE => Key::RecordPlace(self.tenant()?),
             kind::RECORD_MOVE => Key::RecordMove(self.tenant()?),
             kind::CUSTODY => Key::Custody(self.tenant()?),
@@ -205,6 +211,8 @@ impl Reader<'_> {
             kind::SETTLED_RIGHTS => Key::SettledRights(self.tenant()?),
             kind::CHANGED_RECORD => Key::ChangedRecord(self.tenant()?, self.number()?),
             kind::API_KEYS_FOLLOWED => Key::ApiKeysFollowed,
+            kind::BACKUP_SCHEDULE => Key::BackupSchedule,
+            kind::AUDIT_IMPORTED => Key::AuditImported(self.tenant()?),
             kind::OUTAGE => Key::Outage(self.time()?),
             kind::REGION_CALLS => Key::RegionCalls(self.tenant()?, self.day()?),
             kind::REGION_SETTINGS => Key::RegionSettings(self.region()?),

@@ -321,6 +321,8 @@ fn the_bytes_of_the_keys_of_webhooks_stay() {
             "5a010203040000000000000007".to_owned(),
         ),
         (Key::ApiKeysFollowed, "5b".to_owned()),
+        (Key::BackupSchedule, "5c".to_owned()),
+        (Key::AuditImported(tenant), "5d01020304".to_owned()),
     ]);
 }
 

@@ -156,6 +156,8 @@ fn any_billing_key() -> impl Strategy<Value = Key> {
         tenant().prop_map(Key::SettledRights),
         (tenant(), any::<u64>()).prop_map(|(tenant, number)| Key::ChangedRecord(tenant, number)),
         Just(Key::ApiKeysFollowed),
+        Just(Key::BackupSchedule),
+        tenant().prop_map(Key::AuditImported),
         any::<u64>().prop_map(|end| Key::Outage(UnixMillis(end))),
         (tenant(), any::<u32>()).prop_map(|(tenant, day)| Key::RegionCalls(tenant, Day(day))),
     ]

@@ -25,7 +25,7 @@
 
 {{- /* What `config` may not set, because other objects of the chart depend on it. */ -}}
 {{- $given := include "psp-edge.toml" (dict "table" $own.config) -}}
-{{- $reserved := `(?m)^(data|listen|advertise|stop|cluster\.(name|region|regions|region_name|shards|zone|role|members|join|remove_edges_after)|secrets\.(identity|master_key|cluster_secret|api_key|operator_key|tls_certificate|tls_key)|scale\.(provider|kubernetes|(min|max)_(nodes|edges)))\b` -}}
+{{- $reserved := `(?m)^(data|listen|advertise|stop|backup|cluster\.(name|region|regions|region_name|shards|zone|role|members|join|remove_edges_after)|secrets\.(identity|master_key|cluster_secret|api_key|operator_key|tls_certificate|tls_key)|scale\.(provider|kubernetes|(min|max)_(nodes|edges)))\b` -}}
 {{- with regexFind $reserved $given -}}
 {{- fail (printf "%ss.config sets %s, which the chart sets itself: use the chart's value for it" $.component .) -}}
 {{- end -}}
@@ -53,6 +53,23 @@
 {{- $_ = set $secrets "operator_key" "/etc/pspd/keys/operator-key" -}}
 {{- if not (dig "secrets" "master_key_command" "" ($own.config | default dict)) -}}
 {{- $_ = set $secrets "master_key" "/etc/pspd/master/master-key" -}}
+{{- end -}}
+
+{{- /* After `--reuse-values` from a chart without backups, the table or any of its keys may be missing. */ -}}
+{{- $backup := $values.backup | default dict -}}
+{{- if $backup.to -}}
+{{- if not (regexMatch "^(s3://[^/].*|/var/backups/pspd(/[^/.][^/]*)?/?)$" $backup.to) -}}
+{{- fail (printf "backup.to is %s: use a bucket as in s3://bucket/psp, or a folder on backup.existingClaim as in /var/backups/pspd/main" $backup.to) -}}
+{{- end -}}
+{{- if and (hasPrefix "/" $backup.to) (not $backup.existingClaim) -}}
+{{- fail (printf "backup.to is the folder %s, which would be lost with its pod: name a ReadWriteMany claim in backup.existingClaim" $backup.to) -}}
+{{- end -}}
+{{- $_ = set $table "backup" (pick $backup "to" "keep") -}}
+{{- with $backup.schedule -}}
+{{- $_ = set $table.backup "schedule" . -}}
+{{- end -}}
+{{- else if or $backup.schedule $backup.keep -}}
+{{- fail "backup.to is not set, so no backup would run: name a bucket or a folder, or remove backup.schedule and backup.keep" -}}
 {{- end -}}
 
 {{- $auto := $values.autoscaling -}}

@@ -56,6 +56,7 @@ Takes root, kind, name, and the number for a new one.
 {{- $name := include "psp-edge.name" $root -}}
 {{- $isNode := eq .component "node" -}}
 {{- $stop := $values.stop -}}
+{{- $backup := ternary ($values.backup | default dict) (dict) $isNode -}}
 {{- $scripts := print ($root.Files.Get "scripts/common.sh") ($root.Files.Get (printf "scripts/start-%s.sh" .component)) -}}
 metadata:
   labels: {{- toYaml (merge (include "psp-edge.selector" . | fromYaml) ($own.podLabels | default dict)) | nindent 4 }}
@@ -117,6 +118,10 @@ spec:
         {{- with $own.extraEnv }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+      {{- with $backup.existingSecret }}
+      envFrom:
+        - secretRef: {name: {{ . | quote }}}
+      {{- end }}
       ports:
         - {name: http, containerPort: 7300, protocol: TCP}
         - {name: http3, containerPort: 7300, protocol: UDP}
@@ -152,6 +157,9 @@ spec:
         {{- if $values.tlsSecret }}
         - {name: tls, mountPath: /etc/pspd/tls, readOnly: true}
         {{- end }}
+        {{- if $backup.existingClaim }}
+        - {name: backup-claim, mountPath: /var/backups/pspd}
+        {{- end }}
         {{- with $own.extraVolumeMounts }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -185,6 +193,10 @@ spec:
     {{- with $values.tlsSecret }}
     - name: tls
       secret: {secretName: {{ . | quote }}, defaultMode: 288}
+    {{- end }}
+    {{- with $backup.existingClaim }}
+    - name: backup-claim
+      persistentVolumeClaim: {claimName: {{ . | quote }}}
     {{- end }}
     {{- with $own.extraVolumes }}
     {{- toYaml . | nindent 4 }}

@@ -100,6 +100,38 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/admin/v1/backups": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get: operations["showBackups"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/v1/backups/compare": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post: operations["compareBackup"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/v1/cluster": {
         parameters: {
             query?: never;
@@ -1703,9 +1735,40 @@ export interface components {
             ledgers?: components["schemas"]["KnownLedger"][] | null;
             sessions?: components["schemas"]["BackupSession"][] | null;
         };
+        BackupRuns: {
+            began: number;
+            create: components["schemas"]["BackupStep"];
+            node: number;
+            places: {
+                [key: string]: string;
+            };
+            prune: components["schemas"]["BackupStep"];
+            running: boolean;
+            sets: components["schemas"]["BackupSummary"][];
+            to: string;
+            verify: components["schemas"]["BackupStep"];
+        };
         BackupSession: {
             session: string;
             tenant: number;
+        };
+        BackupStatus: {
+            due?: number | null;
+            problem?: string | null;
+            runs: components["schemas"]["BackupRuns"];
+            to?: string | null;
+        };
+        BackupStep: {
+            error?: string | null;
+            lastSuccess?: number | null;
+        };
+        BackupSummary: {
+            bytes: number;
+            cluster: string;
+            sessions: number;
+            set: string;
+            time: string;
+            whole: boolean;
         };
         BadMinute: {
             good: number;
@@ -1806,6 +1869,15 @@ export interface components {
             skipped?: {
                 [key: string]: string;
             };
+        };
+        Compared: {
+            sessions: components["schemas"]["Comparison"][];
+        };
+        Comparison: {
+            found: components["schemas"]["Difference"];
+            hasNewerNamesake: boolean;
+            name?: string | null;
+            nameHolder?: string | null;
         };
         Conflict: {
             bytes: number;
@@ -1926,6 +1998,7 @@ export interface components {
             type: string;
         };
         DeliveryStatus: "pending" | "delivered" | "failed";
+        Difference: "missing" | "same" | "older" | "changed" | "deleted" | "erased";
         DomainStorage: {
             data?: {
                 [key: string]: unknown;
@@ -2187,10 +2260,15 @@ export interface components {
         };
         KeysWithoutMember: "free" | "keyFee";
         KnownLedger: {
+            audit?: components["schemas"]["KnownRecords"] | null;
             hash: string;
             invoice?: string | null;
             records: number;
             tenant: number;
+        };
+        KnownRecords: {
+            hash: string;
+            records: number;
         };
         Limits: {
             burst: number;
@@ -3629,6 +3707,69 @@ export interface operations {
                 };
                 content: {
                     "application/octet-stream": unknown;
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
+        };
+    };
+    showBackups: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BackupStatus"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            422: components["responses"]["E422"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+        };
+    };
+    compareBackup: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/octet-stream": unknown;
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Compared"];
                 };
             };
             400: components["responses"]["E400"];

@@ -7,6 +7,7 @@ import { createConsoleRouter } from '../shell/router';
 import { Shell, type NavGroup } from '../shell/shell';
 import { SignInForm, Welcome } from '../shell/sign-in';
 import { ErrorNotice, Loading } from '../ui';
+import { BackupsPage } from './backups';
 import { HealthPage } from './health';
 import { NodesPage } from './nodes';
 import './operator.css';
@@ -23,6 +24,7 @@ const NAV: NavGroup[] = [
       { to: '/nodes', label: 'Nodes', icon: 'server' },
       { to: '/shards', label: 'Shards', icon: 'grid' },
       { to: '/scaling', label: 'Scaling', icon: 'chart' },
+      { to: '/backups', label: 'Backups', icon: 'upload' },
     ],
   },
   {
@@ -39,6 +41,7 @@ const PAGES = {
   '/nodes': NodesPage,
   '/shards': ShardsPage,
   '/scaling': ScalingPage,
+  '/backups': BackupsPage,
   '/tenants': TenantsPage,
   '/tenants/$name': TenantPage,
   '/plans': PlansPage,

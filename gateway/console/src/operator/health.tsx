@@ -1,11 +1,12 @@
 import { useQuery } from '@tanstack/react-query';
 import { Link } from '@tanstack/react-router';
 import { api, data } from '../api/client';
-import { Badge, CopyBlock, Loaded, Notice, Page, plural, Section, Stat, Table } from '../ui';
+import { Badge, CopyBlock, Loaded, Notice, Page, plural, Section, Stat, Table, useNow } from '../ui';
+import { backupFindings } from './backup-findings';
 import { fewestReplicas, isLed, moving, nodesOf, versions, type Cluster, type Region } from './cluster';
 import { findings, type Finding } from './findings';
 import { metricFindings } from './metric-findings';
-import { useCluster } from './queries';
+import { useBackups, useCluster } from './queries';
 
 /** A finding with its advice. */
 export function FindingNotice({ tone, title, advice, command }: Finding) {
@@ -25,10 +26,15 @@ function Findings({ cluster, isFresh }: { cluster: Cluster; isFresh: boolean }) 
     queryFn: async () => metricFindings(await data(api.GET('/metrics', { parseAs: 'text' })), Date.now() / 1000),
     refetchInterval: 10_000,
   });
-  const found = findings(cluster, metrics.data);
+  const backups = useBackups();
+  const now = useNow() / 1000;
+  const found = findings(cluster, [
+    ...(metrics.data ?? []),
+    ...(backups.data ? backupFindings(backups.data, now) : []),
+  ]);
   return (
-    <div className="stack" aria-busy={metrics.isPending}>
-      {isFresh && metrics.isSuccess && found.every(({ tone }) => tone === 'info') && (
+    <div className="stack" aria-busy={metrics.isPending || backups.isPending}>
+      {isFresh && metrics.isSuccess && backups.isSuccess && found.every(({ tone }) => tone === 'info') && (
         <Notice tone="ok" title="No problem found">
           Every node answers, and every shard has a leader and all its replicas.
         </Notice>
@@ -36,6 +42,11 @@ function Findings({ cluster, isFresh }: { cluster: Cluster; isFresh: boolean }) 
       {found.map((finding) => (
         <FindingNotice key={finding.title} {...finding} />
       ))}
+      {isFresh && backups.error && (
+        <Notice tone="warn" title="Backups are not checked">
+          {backups.error.message}
+        </Notice>
+      )}
       {isFresh && metrics.error && (
         <Notice tone="warn" title="Certificates and damage are not checked">
           /metrics has failed: {metrics.error.message}

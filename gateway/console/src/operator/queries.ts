@@ -7,5 +7,9 @@ import { api, data } from '../api/client';
 export const useCluster = () =>
   useQuery({ queryKey: ['cluster'], queryFn: () => data(api.GET('/admin/v1/cluster')), refetchInterval: 2000 });
 
+/** The scheduled backups as the answering node sees them. */
+export const useBackups = () =>
+  useQuery({ queryKey: ['backups'], queryFn: () => data(api.GET('/admin/v1/backups')), refetchInterval: 5000 });
+
 /** All plans. */
 export const usePlans = () => useQuery({ queryKey: ['plans'], queryFn: () => data(api.GET('/admin/v1/plans')) });

@@ -1,10 +1,9 @@
-//! The client of an object store: its settings from environment variables, and its timeouts.
+//! The client of an object store: its retries and timeouts.
 //!
 //! The timeout of each request depends on its size. So a slow line causes no error, and a store that does not answer is
 //! noticed. [`TransferLimits`] has the numbers.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -16,12 +15,12 @@ use object_store::client::{
     ReqwestConnector,
 };
 use object_store::path::Path;
-use object_store::{
-    BackoffConfig, Certificate, ClientConfigKey, ClientOptions, ObjectStore, ObjectStoreScheme,
-    RetryConfig, parse_url,
-};
+use object_store::{BackoffConfig, ClientConfigKey, ClientOptions, ObjectStoreScheme, RetryConfig};
 use tokio::time::timeout;
 use url::Url;
+
+use super::variables::{Variables, settings};
+use super::versions::Versions;
 
 /// Sizes, timeouts and retries of requests to an object store.
 #[derive(Clone, Debug)]
@@ -79,63 +78,33 @@ impl TransferLimits {
     }
 }
 
-/// Opens the object store in a URL, and returns the path within it. The settings of S3 come from environment variables,
-/// given as names and values.
-///
-/// # Errors
-/// If the URL names no supported store, or a setting has a wrong value.
+/// Opens the bucket in a URL, and returns the path within it.
 pub(super) fn open(
     url: &Url,
-    variables: impl IntoIterator<Item = (String, String)>,
+    variables: Variables,
+    options: ClientOptions,
     limits: &TransferLimits,
-) -> object_store::Result<(Arc<dyn ObjectStore>, Path)> {
-    let (ObjectStoreScheme::AmazonS3, within) = ObjectStoreScheme::parse(url)? else {
-        let (store, within) = parse_url(url)?;
-        return Ok((store.into(), within));
-    };
-    let mut options = ClientOptions::new().with_timeout_disabled();
-    for authority in client::public_authorities() {
-        options = options.with_root_certificate(Certificate::from_der(authority)?);
-    }
+) -> object_store::Result<(Versions, Path)> {
+    let (connector, settings) = (TimedConnector(limits.clone()), settings(variables.0));
+    let options = settings
+        .iter()
+        .fold(options, |options, (key, value)| match key {
+            AmazonS3ConfigKey::Client(key) => options.with_config(*key, value),
+            _ => options,
+        });
+    let client = connector.connect(&options)?;
     let builder = AmazonS3Builder::new()
         .with_url(url.as_str())
         .with_client_options(options)
         .with_retry(limits.retry.clone())
-        .with_http_connector(TimedConnector(limits.clone()));
-    let settings = settings(variables).into_iter();
-    let builder = settings.fold(builder, |builder, (key, value)| {
-        builder.with_config(key, value)
-    });
-    let store: Arc<dyn ObjectStore> = Arc::new(builder.build()?);
-    Ok((store, within))
-}
-
-/// The variables for the endpoint, in lower case. The first one that is not empty counts. `AWS_ENDPOINT` belongs to the
-/// client library. The tools of AWS use the others in the same order:
-/// <https://docs.aws.amazon.com/sdkref/latest/guide/feature-ss-endpoints.html>.
-const ENDPOINTS: [&str; 3] = ["aws_endpoint", "aws_endpoint_url_s3", "aws_endpoint_url"];
-
-/// Selects the settings of S3 from environment variables. Only names that begin with `AWS_` count, in upper or lower
-/// case, because names such as `TOKEN` belong to other programs. Names that the client library does not know are
-/// ignored.
-pub(super) fn settings(
-    variables: impl IntoIterator<Item = (String, String)>,
-) -> Vec<(AmazonS3ConfigKey, String)> {
-    let (mut settings, mut endpoints) = (Vec::new(), Vec::new());
-    for (name, value) in variables {
-        let name = name.to_ascii_lowercase();
-        if let Some(rank) = ENDPOINTS.iter().position(|it| *it == name) {
-            endpoints.push((rank, value));
-        } else if name.starts_with("aws_")
-            && let Ok(key) = name.parse::<AmazonS3ConfigKey>()
-        {
-            settings.push((key, value));
-        }
-    }
-    endpoints.retain(|(_, value)| !value.is_empty());
-    let endpoint = endpoints.into_iter().min();
-    settings.extend(endpoint.map(|(_, value)| (AmazonS3ConfigKey::Endpoint, value)));
-    settings
+        .with_http_connector(connector);
+    let store = settings
+        .into_iter()
+        .fold(builder, |builder, (key, value)| {
+            builder.with_config(key, value)
+        })
+        .build()?;
+    Ok((Versions { store, client }, ObjectStoreScheme::parse(url)?.1))
 }
 
 /// Creates clients with a timeout for each request that depends on its size.

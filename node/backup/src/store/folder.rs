@@ -4,7 +4,7 @@
 //! object, even after a power failure. Each file is synced separately: a sync of the whole file system could delay a
 //! node that uses the same disk.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path as FilePath, PathBuf};
@@ -42,29 +42,101 @@ impl Folder {
         })
     }
 
-    /// Creates the folder if it does not exist.
-    pub(super) fn create(&self) -> io::Result<()> {
-        fs::create_dir_all(&self.root)
+    /// Creates the folder if it does not exist. A missing parent is probably a mistake, or a disk that is not mounted.
+    pub(super) fn create(&self) -> Result<(), Problem> {
+        let parent = self.root.parent().unwrap_or(&self.root);
+        match fs::create_dir(&self.root) {
+            Ok(()) => drop(self.changed.lock().insert(parent.to_owned())),
+            Err(_) if self.root.is_dir() => {}
+            Err(error) => {
+                let hint = format!(
+                    "{} must exist and be writable: is it spelled right, and is its disk mounted?",
+                    parent.display()
+                );
+                return Err(Problem::new(
+                    Exit::Config,
+                    format!("cannot create {}", self.root.display()),
+                )
+                .because(error)
+                .hint(hint));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the files of a folder and of its subfolders.
+    pub(super) fn add_sizes(
+        &self,
+        folder: &str,
+        sizes: &mut BTreeMap<String, u64>,
+    ) -> io::Result<()> {
+        for entry in unless_missing(fs::read_dir(self.root.join(folder)))?
+            .into_iter()
+            .flatten()
+        {
+            let entry = entry?;
+            let name = format!("{folder}/{}", entry.file_name().display());
+            if entry.file_type()?.is_dir() {
+                self.add_sizes(&name, sizes)?;
+            } else if let Some(file) = unless_missing(fs::metadata(entry.path()))? {
+                sizes.insert(name, file.len());
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes a file, and a backup's subfolder with its last file.
+    pub(super) fn remove(&self, path: &Path) -> io::Result<()> {
+        let file = self.file(path);
+        let Some(parent) = unless_missing(fs::remove_file(&file))?.and_then(|_| file.parent())
+        else {
+            return Ok(());
+        };
+        if path.parts().count() > 2 {
+            let _has_others = fs::remove_dir(parent);
+        } else {
+            self.changed.lock().insert(parent.to_owned());
+        }
+        Ok(())
+    }
+
+    /// Removes the unfinished files of processes that have ended. One may have the keys of erased sessions.
+    pub(super) fn remove_abandoned(&self) -> io::Result<()> {
+        for entry in unless_missing(fs::read_dir(self.root.join("new")))?
+            .into_iter()
+            .flatten()
+        {
+            let path = entry?.path();
+            // A writer locks its file before the first byte.
+            if let Some(file) = unless_missing(File::open(&path))?
+                && file.metadata()?.len() > 0
+                && file.try_lock_shared().is_ok()
+            {
+                unless_missing(fs::remove_file(&path))?;
+            }
+        }
+        Ok(())
     }
 
     fn file(&self, path: &Path) -> PathBuf {
         self.root.join(path.as_ref())
     }
 
-    /// Writes a durable file under a temporary name, for [`Folder::rename`].
-    pub(super) async fn write_new(&self, bytes: Bytes) -> io::Result<PathBuf> {
+    /// Writes a durable file under a temporary name, for [`Folder::rename`]. It is locked while it is open.
+    pub(super) async fn write_new(&self, bytes: Bytes) -> io::Result<(PathBuf, File)> {
         // The name is random, because processes in different containers can have the same number.
         let new = format!("new/{:032x}", rand::random::<u128>());
         let new = self.root.join(new);
-        let write = move || -> io::Result<PathBuf> {
+        let write = move || -> io::Result<(PathBuf, File)> {
             create_parent(&new)?;
             let mut file = File::create_new(&new)?;
+            let _has_no_locks = file.try_lock();
             if let Err(error) = file.write_all(&bytes).and_then(|()| file.sync_all()) {
                 // The disk may be full. If this fails too, `settle` removes the file a day later.
                 let _kept = fs::remove_file(&new);
                 return Err(error);
             }
-            Ok(new)
+            Ok((new, file))
         };
         spawn_blocking(write).await?
     }
@@ -130,7 +202,9 @@ impl Folder {
             // A failure does no harm: the next backup tries again to remove old unfinished files.
             let _kept = remove_old(&new);
             let mut folders = changed.iter();
-            folders.try_for_each(|folder| File::open(folder)?.sync_all())
+            folders.try_for_each(|folder| {
+                unless_missing(File::open(folder))?.map_or(Ok(()), |folder| folder.sync_all())
+            })
         };
         spawn_blocking(sync).await?
     }
@@ -159,6 +233,13 @@ impl Folder {
                 }
             }
         }
+    }
+}
+
+fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        found => found.map(Some),
     }
 }
 

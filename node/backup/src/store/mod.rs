@@ -5,18 +5,23 @@
 //! store compares and writes in one step, with conditional writes. In a folder, the process locks the file `lock`
 //! meanwhile. The system releases the lock when the process ends, however it ends.
 //!
-//! - `client`: the settings and timeouts of an object store.
+//! - `address`, `variables`: the name of a place, and the settings of a bucket.
+//! - `client`: the timeouts of an object store.
+//! - `removal`, `versions`: remove objects, and their older versions.
 //! - `folder`: objects in files of this machine.
 //! - `parts`: transfers large objects in parts.
 
+mod address;
 mod client;
 mod folder;
 mod parts;
+mod removal;
 #[cfg(test)]
 mod tests;
+mod variables;
+mod versions;
 
 use std::collections::BTreeMap;
-use std::path::Path as FilePath;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -26,10 +31,13 @@ use object_store::path::Path;
 use object_store::{Error, ObjectStore, PutMode, UpdateVersion};
 use url::Url;
 
+use address::Address;
 use client::TransferLimits;
 use environment::console;
 use environment::exit::{Exit, OrProblem as _, Problem, chain};
 use folder::Folder;
+use variables::Variables;
+use versions::Versions;
 
 /// A folder with objects, on disk or in an object store.
 pub struct BackupStore {
@@ -48,6 +56,8 @@ enum Backend {
         store: Arc<dyn ObjectStore>,
         /// Most bytes of an object in one request, except in a conditional write.
         part: usize,
+        /// `None` in memory.
+        versions: Option<Versions>,
     },
 }
 
@@ -108,38 +118,54 @@ impl Condition {
 }
 
 impl BackupStore {
-    /// Like [`BackupStore::open`], but creates a folder that does not exist.
+    /// Like [`BackupStore::open`], but creates the last part of a folder's path.
     pub fn create(name: &str) -> Result<Self, Problem> {
         let place = Self::open(name)?;
         if let Backend::Folder(folder) = &place.backend {
-            let created = folder.create();
-            created.or_problem(Exit::Config, || format!("cannot use {name}"))?;
+            folder.create()?;
         }
         Ok(place)
+    }
+
+    /// A bucket in memory.
+    #[cfg(test)]
+    pub(crate) fn in_memory() -> Self {
+        Self {
+            backend: Backend::Bucket {
+                store: Arc::new(object_store::memory::InMemory::new()),
+                part: 8 << 20,
+                versions: None,
+            },
+            within: "psp".into(),
+            has_warned: false.into(),
+            has_checked: false.into(),
+        }
+    }
+
+    /// Checks the name of a place, and the variables for a bucket. It touches neither.
+    pub fn check(name: &str) -> Result<(), Problem> {
+        match Address::parse(name)? {
+            Address::Folder(_) => Ok(()),
+            Address::Bucket(_) => Self::open(name).map(drop),
+        }
     }
 
     /// Opens a folder, or a URL such as `s3://bucket/backups`, with settings from environment variables that begin with
     /// `AWS_`. Creates nothing.
     pub fn open(name: &str) -> Result<Self, Problem> {
-        let failed = || format!("cannot use {name}");
-        let in_folder = |root: &FilePath| -> Result<Self, Problem> {
-            let folder = Folder::open(root).or_problem(Exit::Config, failed)?;
-            Ok(Self::new(Backend::Folder(folder), Path::default()))
+        let url = match Address::parse(name)? {
+            Address::Bucket(url) => url,
+            Address::Folder(root) => {
+                let folder = Folder::open(&root)
+                    .or_problem(Exit::Config, || format!("cannot use {name}"))?;
+                return Ok(Self::new(Backend::Folder(folder), Path::default()));
+            }
         };
-        if !name.contains("://") {
-            return in_folder(FilePath::new(name));
-        }
-        let url = Url::parse(name).or_problem(Exit::Usage, failed)?;
-        if url.scheme() == "file"
-            && let Ok(root) = url.to_file_path()
-        {
-            return in_folder(&root);
-        }
         // All settings have values in UTF-8, so other variables are ignored.
         let variables = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         });
-        Self::in_store(&url, variables, &TransferLimits::default()).or_problem(Exit::Config, failed)
+        Self::in_store(&url, variables, &TransferLimits::default())
     }
 
     /// Opens a place in an object store, with settings from these variables.
@@ -147,10 +173,20 @@ impl BackupStore {
         url: &Url,
         variables: impl IntoIterator<Item = (String, String)>,
         limits: &TransferLimits,
-    ) -> object_store::Result<Self> {
-        let (store, within) = client::open(url, variables, limits)?;
-        let part = limits.part;
-        Ok(Self::new(Backend::Bucket { store, part }, within))
+    ) -> Result<Self, Problem> {
+        let variables = Variables::read(variables)?;
+        let options = variables.client_options()?;
+        let (versions, within) = client::open(url, variables, options, limits)
+            .or_problem(Exit::Config, || format!("cannot use {url}"))?;
+        let (store, part) = (Arc::new(versions.store.clone()), limits.part);
+        Ok(Self::new(
+            Backend::Bucket {
+                store,
+                part,
+                versions: Some(versions),
+            },
+            within,
+        ))
     }
 
     const fn new(backend: Backend, within: Path) -> Self {
@@ -178,11 +214,11 @@ impl BackupStore {
         match &self.backend {
             Backend::Folder(folder) => {
                 let new = folder.write_new(bytes).await;
-                let new = new.or_problem(Exit::Failed, failed)?;
+                let (new, _open) = new.or_problem(Exit::Failed, failed)?;
                 let renamed = folder.rename(&new, &path).await;
                 renamed.or_problem(Exit::Failed, failed)?;
             }
-            Backend::Bucket { store, part } => {
+            Backend::Bucket { store, part, .. } => {
                 let put = parts::put(store.as_ref(), &path, bytes, *part).await;
                 put.or_problem(Exit::Failed, failed)?;
             }
@@ -215,7 +251,7 @@ impl BackupStore {
                 let seen = hash.map_or(ObjectVersion::Missing, ObjectVersion::OnDisk);
                 Ok((bytes, seen))
             }
-            Backend::Bucket { store, part } => {
+            Backend::Bucket { store, part, .. } => {
                 let (bytes, version) = match parts::get(store.as_ref(), &path, *part).await {
                     Err(Error::NotFound { .. }) => return Ok((None, ObjectVersion::Missing)),
                     found => found.or_problem(Exit::Failed, failed)?,
@@ -241,7 +277,7 @@ impl BackupStore {
         };
         let failed = || format!("cannot store {name}");
         let new = folder.write_new(bytes).await;
-        let new = new.or_problem(Exit::Failed, failed)?;
+        let (new, _open) = new.or_problem(Exit::Failed, failed)?;
         let lock = folder.lock().await?;
         if lock.is_none() {
             self.warn("the folder does not support locks");

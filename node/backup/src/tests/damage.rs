@@ -14,7 +14,7 @@ use crate::set::Draft;
 use crate::store::Condition;
 
 /// A cluster of this format with four sessions. Each backup gets a pack of ledgers from each shard.
-async fn with_ledgers(format: Format) -> Server {
+pub(super) async fn with_ledgers(format: Format) -> Server {
     let (cluster, mut frames) = (Server::start(4).await, Vec::new());
     Frame::Ledger(TENANT, LedgerPart::Records(Vec::new())).write(&mut frames);
     let (position, start) = (LedgerPosition::default(), BillingStart::default());
@@ -63,6 +63,7 @@ fn flip(file: &Path, at: usize, bit: u8) {
 async fn each_flipped_bit_is_found_and_costs_at_most_one_session() {
     let (cluster, (folder, place)) = (Server::start(6).await, folder());
     let set = cluster.back_up(&place).await;
+    fs::remove_file(folder.path().join("keys/r0-s0.copy")).expect("removed");
     let group = &set.groups[0];
     for name in [
         group.packs[0].name.as_str(),
@@ -98,11 +99,7 @@ async fn a_restore_goes_on_past_a_pack_that_is_gone_and_one_without_checksums() 
     fs::remove_dir_all(folder.path().join("sums")).expect("removed");
     // The length of the first frame.
     flip(&pack(1), 3, 1);
-    let wanted = restore::RestoreOptions {
-        webhooks: crate::webhooks::WebhookMode::Paused,
-        default: false,
-        keys: false,
-    };
+    let wanted = restore::RestoreOptions::default();
     let restored = restore::restore(&cluster.http, &place, &set, wanted).await;
     let restored = restored.expect("restored");
     assert!(restored.check_complete().is_err());
@@ -172,7 +169,7 @@ async fn a_shard_is_stored_again_if_one_of_its_packs_is_gone_or_cut() {
 
 #[tokio::test]
 async fn the_listing_of_a_bucket_tells_which_packs_are_lost() {
-    let place = BackupStore::open("memory:///psp").expect("a store");
+    let place = BackupStore::in_memory();
     let put = async |name, text: &'static str| place.put(name, text.into()).await.expect("stored");
     let (whole, cut) = (put("data/a/0", "ab").await, put("data/b/0", "ab").await);
     put("data/b/0", "a").await;
@@ -207,11 +204,7 @@ async fn a_restore_tells_another_master_key_from_a_changed_backup() {
     answer(&cluster, "proof", &json!({"key": 1, "proof": "aa"}));
     let set = cluster.back_up(&place).await;
     answer(&cluster, "proof", &json!({"key": 1, "proof": "bb"}));
-    let wanted = restore::RestoreOptions {
-        webhooks: crate::webhooks::WebhookMode::Paused,
-        default: false,
-        keys: false,
-    };
+    let wanted = restore::RestoreOptions::default();
     for (unopened, cause) in [
         (json!([]), "the backup is not what was backed up"),
         (
@@ -220,7 +213,7 @@ async fn a_restore_tells_another_master_key_from_a_changed_backup() {
         ),
     ] {
         answer(&cluster, "check", &json!({"unopened": unopened}));
-        let refused = restore::restore(&cluster.http, &place, &set, wanted).await;
+        let refused = restore::restore(&cluster.http, &place, &set, wanted.clone()).await;
         let text = refused.err().expect("refused").to_string();
         assert!(text.starts_with(cause), "{text}");
     }
@@ -267,6 +260,7 @@ async fn an_older_copy_of_a_key_file_makes_no_session_look_erased() {
     (cluster.world.lock().sessions).insert(session(2), State::Lives(0, Version::FIRST));
     let second = cluster.back_up(&place).await;
     fs::write(&file, older).expect("written");
+    fs::remove_file(file.with_extension("copy")).expect("removed");
     assert!(findings(&place, &first).await.is_intact());
     let found = findings(&place, &second).await;
     assert_eq!((found.damaged, found.erased.len()), (1, 0));
@@ -301,6 +295,7 @@ async fn a_name_key_that_an_older_copy_of_its_file_lacks_is_damage() {
     seal_names(&cluster);
     let set = cluster.back_up(&place).await;
     fs::write(&file, older).expect("written");
+    fs::remove_file(file.with_extension("copy")).expect("removed");
     let found = findings(&place, &set).await;
     assert!(found.objects.contains("keys/names"), "{found:?}");
 }
@@ -313,9 +308,8 @@ async fn no_api_key_is_restored_while_a_name_key_lacks_its_master_key() {
     let unopened = json!({"unopened": [{"position": 0, "missingMasterKey": 3}]});
     answer(&cluster, "check", &unopened);
     let wanted = restore::RestoreOptions {
-        webhooks: crate::webhooks::WebhookMode::Paused,
-        default: false,
         keys: true,
+        ..Default::default()
     };
     let stopped = restore::restore(&cluster.http, &place, &set, wanted).await;
     assert!(!cluster.world.lock().has_api_key);

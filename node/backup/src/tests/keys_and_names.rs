@@ -6,7 +6,7 @@ use super::*;
 #[tokio::test]
 async fn no_backup_drops_the_keys_of_another_one() {
     let (_folder, on_disk) = folder();
-    let in_store = BackupStore::open("memory:///").expect("a store");
+    let in_store = BackupStore::in_memory();
     for place in [on_disk, in_store] {
         let both = [1, 2].map(|number| {
             let mut change = KeyChanges::default();
@@ -32,7 +32,7 @@ async fn no_backup_drops_the_keys_of_another_one() {
 #[tokio::test]
 async fn a_name_is_given_to_one_backup_only() {
     let (_folder, on_disk) = folder();
-    let in_store = BackupStore::open("memory:///").expect("a store");
+    let in_store = BackupStore::in_memory();
     for place in [on_disk, in_store] {
         assert!(place.reserve("tenants/now").await.expect("made"));
         assert!(!place.reserve("tenants/now").await.expect("compared"));

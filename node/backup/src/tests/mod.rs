@@ -31,6 +31,7 @@ use client::Http;
 mod damage;
 mod keys_and_names;
 mod owners;
+mod upkeep;
 
 const TENANT: TenantId = TenantId(7);
 
@@ -322,11 +323,7 @@ impl Server {
         place: &BackupStore,
         set: &BackupSet,
     ) -> BTreeMap<SessionKey, Version> {
-        let wanted = restore::RestoreOptions {
-            webhooks: crate::webhooks::WebhookMode::Paused,
-            default: false,
-            keys: false,
-        };
+        let wanted = restore::RestoreOptions::default();
         let restored = restore::restore(&self.http, place, set, wanted).await;
         restored.expect("restored").check_complete().expect("whole");
         let restored = std::mem::take(&mut self.world.lock().restored);

@@ -193,6 +193,7 @@ async fn a_successor_destroys_no_keys_of_a_namesake_that_its_backup_lacked() {
     let (_folder, place) = folder();
     let early = cluster("production", 3, &[]).await;
     early.world.lock().tenant.as_mut().expect("a tenant").id = TenantId(6);
+    early.world.lock().tenant.as_mut().expect("a tenant").name = "early".to_owned();
     let set = early.back_up(&place).await;
     let production = cluster("production", 1, &[1, 2]).await;
     production.back_up(&place).await;

@@ -1,8 +1,11 @@
 //! `pspd backup`: runs the functions of the crate `backup`, and prints their results.
 
 pub(crate) mod args;
+mod drill;
+mod restore;
 
 use std::collections::BTreeMap;
+use std::io::IsTerminal as _;
 
 use serde_json::{Value, json};
 
@@ -10,19 +13,22 @@ use crate::commands::output::{self, Output, print};
 use crate::commands::{Context, Table};
 use ::backup::create::ForeignPlace;
 use ::backup::findings::Findings;
-use ::backup::set::{self, BackupSet};
+use ::backup::set::BackupSet;
 use ::backup::store::BackupStore;
-use ::backup::webhooks::WebhookMode;
-use ::backup::{create, restore, verify};
-use args::BackupCommand;
+use ::backup::{catalog, create, prune, verify};
+use args::{BackupCommand, PruneArgs};
 use client::{Http, storage_nodes};
+use environment::config::Keep;
 use environment::exit::Problem;
 
 /// `pspd backup ...`
 pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(), Problem> {
     let needs_cluster = !matches!(
         command,
-        BackupCommand::Ls { .. } | BackupCommand::Verify { .. }
+        BackupCommand::Prune(_)
+            | BackupCommand::Drill(_)
+            | BackupCommand::Ls { .. }
+            | BackupCommand::Verify { .. }
     );
     let servers = if needs_cluster {
         Some(storage_nodes(context.operator()?).await)
@@ -57,13 +63,9 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
             let keys = create::purge_erased(servers(), &place, foreign_place(adopt)).await?;
             output::compact(&json!({"keysDestroyed": keys}), output)
         }
-        BackupCommand::Ls { from } => {
-            let names = set::list(&BackupStore::open(&from)?).await?;
-            if output == Some(Output::Json) {
-                return print(&json!({ "sets": names }).to_string());
-            }
-            names.iter().try_for_each(|name| print(name))
-        }
+        BackupCommand::Ls { from } => list(&BackupStore::open(&from)?, output).await,
+        BackupCommand::Prune(args) => run_prune(args, output).await,
+        BackupCommand::Drill(args) => Box::pin(drill::run(args, output)).await,
         BackupCommand::Verify {
             from,
             set,
@@ -80,48 +82,48 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
             let cluster = cluster.as_ref().map_err(String::clone);
             run_verify(cluster, &place, &set, output).await
         }
-        BackupCommand::Restore {
-            from,
-            set,
-            default,
-            keys,
-            webhooks,
-        } => {
-            let place = BackupStore::open(&from)?;
-            let set = BackupSet::load(&place, set.as_deref()).await?;
-            let wanted = restore::RestoreOptions {
-                default,
-                keys,
-                webhooks: webhook_mode(webhooks),
-            };
-            let restored = restore::restore(servers(), &place, &set, wanted).await?;
-            output::compact(&restore_summary(&set, &restored), output)?;
-            restored.check_complete()
+        BackupCommand::Restore(args) => Box::pin(restore::run(servers(), args, output)).await,
+    }
+}
+
+async fn list(place: &BackupStore, output: Option<Output>) -> Result<(), Problem> {
+    let all = catalog::summaries(place).await?;
+    let names: Vec<_> = all.iter().map(|backup| backup.set.as_str()).collect();
+    match output {
+        Some(Output::Json) => print(&json!({"sets": names, "backups": all}).to_string()),
+        None if !std::io::stdout().is_terminal() => print(&names.join("\n")),
+        _ => {
+            let mut table = Table::new(["SET", "TIME", "CLUSTER", "SESSIONS", "BYTES", "WHOLE"]);
+            for backup in all {
+                let whole = if backup.whole { "yes" } else { "NO" };
+                table.row([
+                    backup.set,
+                    backup.time,
+                    backup.cluster,
+                    backup.sessions.to_string(),
+                    backup.bytes.to_string(),
+                    whole.to_owned(),
+                ]);
+            }
+            print(&table.text())
         }
     }
 }
 
-fn restore_summary(set: &BackupSet, restored: &restore::Restored) -> Value {
-    let mut shape = json!({
-        "set": set.name,
-        "restored": restored.sessions,
-        "leftOut": restored.left_out(),
-        "ledgersLeftOut": restored.ledgers_left_out,
-        "webhooksLeftOut": restored.webhooks_left_out,
-        "missing": restored.missing,
-        "deleted": restored.findings.deleted,
-        "deletedSessions": restored.findings.deleted_sessions,
-    });
-    add_findings(&mut shape, &restored.findings);
-    shape
-}
-
-const fn webhook_mode(resume: bool) -> WebhookMode {
-    if resume {
-        WebhookMode::Resumed
+async fn run_prune(args: PruneArgs, output: Option<Output>) -> Result<(), Problem> {
+    let place = BackupStore::open(&args.to)?;
+    let keep = Keep {
+        last: args.keep_last,
+        daily: args.keep_daily,
+        weekly: args.keep_weekly,
+        monthly: args.keep_monthly,
+    };
+    let pruned = if args.dry_run {
+        prune::plan(&place, keep).await
     } else {
-        WebhookMode::Paused
-    }
+        prune::prune(&place, keep).await
+    };
+    output::compact(&api::to_json(&pruned?), output)
 }
 
 const fn foreign_place(adopt: bool) -> ForeignPlace {
@@ -185,7 +187,7 @@ async fn run_verify(
         ))?;
     }
     verified.check_intact()?;
-    set.check_complete()
+    set.check_whole()
 }
 
 fn print_table(set: &BackupSet) -> Result<(), Problem> {

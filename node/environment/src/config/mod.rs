@@ -16,6 +16,7 @@ use serde::Deserialize;
 use crate::exit::{Exit, OrProblem as _, Problem};
 pub use model::units::{BadUnit, ByteSize, Span};
 
+mod backup;
 mod cluster;
 mod overlay;
 #[cfg(test)]
@@ -26,6 +27,7 @@ mod sso;
 mod tests;
 mod webhooks;
 
+pub use backup::{BackupConfig, Keep, Schedule};
 pub use cluster::{ClusterConfig, Join, Member, OtherRegion, Rebuild, Role};
 pub use overlay::Source;
 pub use scale::{KubernetesConfig, ProviderKind, ScaleConfig, Thousandths};
@@ -75,6 +77,9 @@ pub struct Config {
     /// The autoscaler: see [Scaling](scaling.md). Set the same values on all nodes of a region.
     #[serde(default)]
     pub scale: ScaleConfig,
+    /// Scheduled [backups](backup-and-erasure.md). Set the same values on all nodes that may run them.
+    #[serde(default)]
+    pub backup: BackupConfig,
     /// What the node logs.
     #[serde(default)]
     pub log: LogConfig,
@@ -346,6 +351,23 @@ impl Config {
                 (self.usage.sink.as_deref())
                     .is_none_or(|url| url.starts_with("http://") || url.starts_with("https://")),
                 "usage.sink must begin with http:// or https://",
+            ),
+            (
+                self.backup.to.is_some() || self.backup == BackupConfig::default(),
+                "backup.to is not set, so no backup would run: name a folder or a bucket",
+            ),
+            (
+                self.backup
+                    .to
+                    .as_ref()
+                    .is_none_or(|to| to.starts_with('/') || to.contains(':')),
+                "backup.to must be an absolute path, or a bucket as in s3://bucket/psp",
+            ),
+            (
+                self.backup.to.is_none()
+                    || self.secrets.operator_key.is_some()
+                    || self.cluster.role == Role::Edge,
+                "backup.to needs secrets.operator_key",
             ),
             (
                 self.storage.memory.0 >= 16 << 20,

@@ -48,6 +48,8 @@ pub(super) struct LedgerReader {
     cluster: [u8; 16],
     /// The cluster's id, if its events name it.
     source: Option<[u8; 16]>,
+    /// Whether the cluster's format has audit logs in backups.
+    has_audit_logs: bool,
 }
 
 impl LedgerReader {
@@ -74,6 +76,10 @@ impl LedgerReader {
             } else if let Some(invoice) = position.next_invoice(view, tenant)? {
                 position.invoice = Some(invoice.month);
                 LedgerPart::Invoice(Box::new(invoice))
+            } else if self.has_audit_logs
+                && let Some(part) = position.next_audit_records(view, tenant, PAGE_RECORDS)?
+            {
+                part
             } else {
                 let summary = LedgerSummary::load(
                     view,
@@ -124,11 +130,17 @@ impl Backups {
         self.node.meta()?.barrier(STEP_TIMEOUT).await?;
         let (view, links) = (View::of(group)?, self.node.links()?);
         let (mut pending, mut after) = (Vec::new(), None);
+        let has_audit_logs = self.node.writes_format(Format::BACKUP_SERVICE)?;
+        let mut operator = has_audit_logs.then_some(TenantId::OPERATOR);
         loop {
             let page = self.node.tenants_after(after, PAGE_TENANTS)?;
             let Some(last) = page.last() else { break };
             after = Some(last.id);
-            for tenant in page.iter().map(|record| record.id) {
+            for tenant in operator
+                .take()
+                .into_iter()
+                .chain(page.iter().map(|record| record.id))
+            {
                 if self.regions.ledger_of(&links, tenant)? != group.id() {
                     continue;
                 }
@@ -157,6 +169,7 @@ impl Backups {
         pending.reverse();
         Ok(LedgerReader {
             view,
+            has_audit_logs,
             pending,
             cluster: self.node.read_meta(MetaState::load)?.cluster,
             source: self.node.read_meta(history::event_source)?,
@@ -196,11 +209,17 @@ impl Backups {
         if matches!(&part, LedgerPart::Summary(summary) if summary.webhooks.is_some()) {
             self.node.needs_format(Format::WEBHOOKS)?;
         }
+        let is_audit = matches!(part, LedgerPart::Audit(..));
+        if is_audit
+            || matches!(&part, LedgerPart::Summary(summary) if summary.position.audit.records > 0)
+        {
+            self.node.needs_format(Format::BACKUP_SERVICE)?;
+        }
         let now = self.node.clock.now();
         // A tenant with closed months of its own must keep their invoices.
         let may_extend = self.node.read_meta(|view| {
             let Some(record) = tenants::load(view, tenant)? else {
-                return Ok(None);
+                return Ok((is_audit && tenant == TenantId::OPERATOR).then_some(false));
             };
             let is_new = !shard::is_closed(Month::of(record.created), now);
             let is_own = MetaState::load(view)?.cluster == origin.cluster;

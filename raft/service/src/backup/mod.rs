@@ -1,43 +1,39 @@
-//! Restores backups. `export.rs` has the other direction, `ledgers.rs` both for ledgers, and `check.rs` a trial.
+//! Restores backups. `sessions.rs` has the part for sessions, `export.rs` the other direction, `ledgers.rs` both for ledgers
+//! and audit logs, `check.rs` a trial, and `schedule.rs` the state of scheduled backups.
 //!
-//! Content is restored as it was sealed. Keys arrive wrapped by the master key (`wrap.rs`). A session is proposed like
-//! any other write. If the cluster knows anything of the session, nothing happens, and an erased session stays erased.
-//! The names of restored sessions are then bound again.
+//! Content is restored as it was sealed. Keys arrive wrapped by the master key (`wrap.rs`).
 
 mod check;
 mod export;
 mod ledgers;
+mod schedule;
+pub(crate) mod sessions;
 
 pub use export::Export;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use interface::{Failure, Refused};
 use model::backup::Frame;
 use model::codec::Blob;
 use model::format::Format;
-use model::id::{SessionId, SessionKey, TenantId};
+use model::id::{SessionKey, TenantId};
 use model::meta::{MetaCommand, MetaOutcome, PhaseCommand, TenantCommand};
-use model::shard::records::RecordStep;
-use model::shard::{
-    Command, KeyCommand, Outcome, Rejection, SessionTransfer, TenantKeyStep, TenantKeys,
-};
+use model::shard::{Command, KeyCommand, Outcome, Rejection, TenantKeyStep};
 use model::tenant::{ApiKey, KeyHash};
 use tokio::time::Instant;
 
 use crate::Service;
 use crate::billing::ledgers::Ledgers;
 use crate::core_parts::Core;
-use crate::encryption::content::{ContentError, open_summary};
-use crate::error::{NotReadyReason, TryError};
+use crate::encryption::content::ContentError;
+use crate::error::TryError;
 use crate::node::local_node::LocalNode;
 use crate::regions::homes::Homes;
 use crate::regions::states::Regions;
-use crate::routing::links::group_in_region;
 use crate::routing::proposer::Proposer;
 use crate::routing::router::Router;
 use crate::sessions::names::Names;
@@ -45,8 +41,6 @@ use crate::tenancy::keys::ApiKeys;
 use crate::tenancy::names::NameKeyQuery;
 use crate::webhooks::endpoints::Endpoints;
 
-/// Sessions, or chunks of bodies, that are restored at a time.
-const CONCURRENT_COMMANDS: usize = 256;
 /// How long each command or barrier may take.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -115,28 +109,23 @@ impl Backups {
     }
 
     async fn restore(&self, frames: Vec<Frame>) -> Result<u64, TryError> {
-        let (mut pieces, mut sessions, mut named) = (Vec::new(), Vec::new(), Vec::new());
+        let mut batch = sessions::Batch::default();
         let mut ledgers: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for frame in frames {
             match frame {
                 Frame::Chunk(tenant, session, chunk, data) => {
-                    let put = Command::PutChunk {
-                        tenant,
-                        chunk,
-                        data,
-                    };
-                    pieces.push((session, put));
+                    batch
+                        .chunks
+                        .push((SessionKey { tenant, session }, chunk, data));
                 }
-                Frame::Session(tenant, session, mut arrival) => {
-                    let key = SessionKey::new(tenant, session);
-                    if self.may_have_name(key, &arrival)? {
-                        named.push(key);
-                    }
-                    self.check_format(&arrival)?;
-                    arrival.prepare_restore(self.node.clock.now());
-                    let home = session.birth_region();
-                    let restore = Command::Restore(tenant, session, home, arrival);
-                    sessions.push((session, restore));
+                Frame::Session(tenant, session, arrival) => {
+                    batch
+                        .sessions
+                        .push((SessionKey { tenant, session }, arrival));
+                }
+                Frame::Overwrite => {
+                    self.node.needs_format(Format::BACKUP_SERVICE)?;
+                    batch.overwrites = true;
                 }
                 Frame::RemovedRegion(region) => {
                     self.node.needs_format(Format::RECORD_GROUPS)?;
@@ -173,149 +162,7 @@ impl Backups {
             }
         }
         Box::pin(self.restore_ledgers(ledgers)).await?;
-        self.check_tenants_exist(&sessions).await?;
-        // A body comes after the chunks that it refers to.
-        self.restore_commands(pieces).await?;
-        let restored = self.restore_commands(sessions).await?;
-        self.restore_names(named).await?;
-        Ok(restored)
-    }
-
-    /// Fails if the cluster's format lacks a part of a session.
-    fn check_format(&self, arrival: &SessionTransfer) -> Result<(), TryError> {
-        if arrival.has_equal_versions() || arrival.has_notes() {
-            self.node.needs_format(Format::VERSION_LISTS)?;
-        }
-        if arrival.has_sharing() {
-            self.node.needs_format(Format::SHARING)?;
-        }
-        Ok(())
-    }
-
-    /// Whether a session in a backup has a name, or this node cannot tell. Fails if the cluster's format lacks
-    /// a field of the session's summary.
-    fn may_have_name(&self, key: SessionKey, arrival: &SessionTransfer) -> Result<bool, TryError> {
-        // A key in transport form needs none of the tenant's keys.
-        let opened = self
-            .node
-            .keys
-            .open_session_key(&TenantKeys::default(), key, &arrival.key.0);
-        let summary = opened
-            .ok()
-            .and_then(|opened| open_summary(&opened, key, &arrival.live.summary).ok());
-        if summary.as_ref().is_some_and(|it| it.creator_tag.is_some()) {
-            self.node.needs_format(Format::CREATOR_TAGS)?;
-        }
-        match summary.map(|summary| summary.unique_name) {
-            None => Ok(true),
-            Some(None) => Ok(false),
-            Some(Some(_)) => self.node.needs_format(Format::SESSION_NAMES).map(|()| true),
-        }
-    }
-
-    /// Binds the names of restored sessions. A backup has no bindings.
-    async fn restore_names(&self, sessions: Vec<SessionKey>) -> Result<(), TryError> {
-        let each = stream::iter(sessions).map(Ok);
-        each.try_for_each_concurrent(CONCURRENT_COMMANDS, |key| async move {
-            let until = Instant::now() + STEP_TIMEOUT;
-            match Box::pin(self.names.reconcile_name(key, until)).await {
-                Ok(_) => Ok(()),
-                // The batch is sent again.
-                Err(_undecided) => Err(TryError::NotReady(NotReadyReason::NoQuorum)),
-            }
-        })
-        .await
-    }
-
-    /// Refuses sessions of unknown tenants: the next new tenant could get such a tenant's number, and with it the
-    /// sessions.
-    async fn check_tenants_exist(&self, restored: &[(SessionId, Command)]) -> Result<(), TryError> {
-        let tenant_of = |(_, command): &(SessionId, Command)| match command {
-            Command::Restore(tenant, ..) => Some(*tenant),
-            _ => None,
-        };
-        let tenants: BTreeSet<TenantId> = restored.iter().filter_map(tenant_of).collect();
-        if tenants.is_empty() {
-            return Ok(());
-        }
-        self.node.meta()?.barrier(STEP_TIMEOUT).await?;
-        for tenant in tenants {
-            if self.node.tenant(tenant)?.is_none() {
-                let why = format!("there is no tenant with the number {}", tenant.0);
-                return Err(Refused::Invalid(why).into());
-            }
-        }
-        Ok(())
-    }
-
-    async fn restore_commands(&self, commands: Vec<(SessionId, Command)>) -> Result<u64, TryError> {
-        let put = commands
-            .into_iter()
-            .map(|(session, mut command)| async move {
-                if let Command::Restore(tenant, ..) | Command::PutChunk { tenant, .. } = command
-                    && self
-                        .node
-                        .tenant(tenant)?
-                        .is_some_and(|record| record.erased.is_some())
-                {
-                    return Ok(0);
-                }
-                let mut home = session.birth_region();
-                if let Command::Restore(tenant, ..) | Command::PutChunk { tenant, .. } = command
-                    && self.regions.is_gone(home)
-                {
-                    // No birth region can say that the session lives elsewhere.
-                    if self
-                        .homes
-                        .locate(SessionKey { tenant, session })
-                        .await?
-                        .is_some()
-                    {
-                        return Ok(0);
-                    }
-                    home = self.regions.ledger_region_of(tenant)?;
-                    if let Command::Restore(_, _, own, _) = &mut command {
-                        *own = home;
-                    }
-                }
-                let group =
-                    group_in_region(&self.node.links()?, session, home).map_err(|_unknown| {
-                        let why = format!("this cluster has no region {}", home.get());
-                        TryError::from(Refused::Invalid(why))
-                    })?;
-                let removed = self.regions.meta_state().removed_regions();
-                if let Command::Restore(tenant, ..) = command
-                    && !removed.is_empty()
-                    && self
-                        .homes
-                        .locate(SessionKey { tenant, session })
-                        .await?
-                        .is_none()
-                {
-                    let step = RecordStep::DropPointer(SessionKey { tenant, session }, removed);
-                    self.proposer
-                        .propose_accepted(
-                            group,
-                            Command::Records(Box::new(step)),
-                            Instant::now() + STEP_TIMEOUT,
-                        )
-                        .await?;
-                }
-                match self
-                    .proposer
-                    .propose_to_group(group, &command, Instant::now() + STEP_TIMEOUT)
-                    .await?
-                {
-                    Outcome::Done { changed } => Ok(u64::from(changed)),
-                    // The session's tenant was erased since.
-                    Outcome::Rejected(Rejection::Erased) => Ok(0),
-                    Outcome::Rejected(Rejection::Invalid(why)) => Err(Refused::Invalid(why).into()),
-                    _ => Err(TryError::Unknown),
-                }
-            });
-        let put = stream::iter(put).buffer_unordered(CONCURRENT_COMMANDS);
-        put.try_fold(0, |sum, one| async move { Ok(sum + one) })
-            .await
+        Box::pin(self.restore_sessions(batch)).await
     }
 
     async fn restore_meta(&self, command: TenantCommand) -> Result<(), TryError> {

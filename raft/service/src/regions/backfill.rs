@@ -7,7 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bincode::{Decode, Encode};
 use model::id::{GroupId, SessionId, SessionKey, TenantId};
+use model::meta::tenants;
 use model::shard::{self, FeedProgress, Record, ReplicationCounts, ReplicationStep};
 use model::state::{Key, StateError, StateRead as _};
 use model::tenant::{ReplicationKind, Tenant};
@@ -21,8 +23,10 @@ use crate::node::view::View;
 use crate::regions::leases::Leases;
 use crate::regions::replication::queries::ReplicaCountQuery;
 use crate::regions::states::Regions;
+use crate::routing::deadline::time_left;
 use crate::routing::proposer::Proposer;
 use crate::routing::router::Router;
+use crate::routing::router::query::{GroupQuery, Queried};
 use raft_api::shard::ShardGroup;
 
 /// Records that are read at a time.
@@ -254,5 +258,35 @@ impl Backfill {
         }
         let cleared = ReplicationStep::RoundCleared((region, shard), stream.complete_round);
         self.proposer.propose_replication_step(group, cleared).await
+    }
+}
+
+/// Whether a shard has sessions with automatic failover that it has not sent to their tenant's regions. Since format 15.
+#[derive(Encode, Decode)]
+pub(crate) struct LacksCopiesQuery;
+
+impl GroupQuery for LacksCopiesQuery {
+    const NUMBER: u8 = 84;
+    type Answer = bool;
+    type Part = LocalNode;
+
+    async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<bool, TryError> {
+        node.meta()?.barrier(time_left(at.deadline)?).await?;
+        for tenant in node.read_meta(tenants::all)? {
+            if tenant.erased.is_none()
+                && tenant.replication.replication_kind() == ReplicationKind::Leased
+            {
+                let (has, live) = (
+                    ReplicationCounts::load(&at.view, tenant.id)?,
+                    shard::live_sessions(&at.view, tenant.id)?,
+                );
+                if has.with_lease < live
+                    || live > 0 && has.sent_to != tenant.residency.fingerprint()
+                {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 }

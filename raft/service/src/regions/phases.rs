@@ -16,6 +16,7 @@ use model::shard::{self, Command, SessionEvent, ShardHead};
 use model::state::{Key, StateError, StateRead};
 use tokio::time::{Instant, sleep};
 
+use super::backfill::LacksCopiesQuery;
 use super::leftovers::Leftovers;
 use super::replication::queries::FeedProgressQuery;
 use super::successors::Successors;
@@ -109,7 +110,44 @@ impl Phases {
                     );
                 }
             }
+            if let Err(error) = self.confirm_copies(&map).await {
+                tracing::debug!(%error, "not all copies are confirmed yet");
+            }
         }
+    }
+
+    /// Notes when the sessions from before a change of copies have theirs. A session that no other region knows was then never
+    /// acknowledged.
+    async fn confirm_copies(&self, map: &MetaState) -> Result<(), TryError> {
+        let changed = map.records.copies_changed;
+        // After a lease's time, each node that serves knows the change.
+        if !map.uses_leases
+            || map.records.copies_confirmed == Some(changed)
+            || self.node.clock.now() < changed.plus(LOSS_TIMEOUT)
+            || map
+                .regions
+                .keys()
+                .any(|region| map.is_lost(*region) || !map.is_settled(*region))
+        {
+            return Ok(());
+        }
+        let shards = map
+            .regions
+            .iter()
+            .flat_map(|(region, record)| shard_groups(*region, record.shards));
+        let lacking = try_join_all(shards.map(|shard| {
+            self.router
+                .query(shard, LacksCopiesQuery, deadline_in(STEP_TIMEOUT))
+        }))
+        .await?;
+        if !lacking.contains(&true) {
+            self.until_caught_up(map).await?;
+            self.node
+                .meta()?
+                .change(MetaCommand::ConfirmCopies(changed))
+                .await?;
+        }
+        Ok(())
     }
 
     /// Ends a phase, or returns what it waits for.
@@ -188,6 +226,8 @@ impl Phases {
                 )
                 .await?;
             }
+            // The lost region may have had the only copy of a write.
+            self.until_caught_up(map).await?;
         } else {
             // Requests for a sealed shard wait until the region is gone, so the slow checks come first.
             for seals in [false, true] {

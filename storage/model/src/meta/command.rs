@@ -119,12 +119,16 @@ pub enum MetaCommand {
         /// One of [`REPLICA_CHOICES`](super::REPLICA_CHOICES).
         replicas: u16,
     },
+    /// Sets [`copies_confirmed`](super::records::RecordGroups::copies_confirmed). Since [`Format::RECORD_GROUPS`].
+    ConfirmCopies(UnixMillis),
     /// Keeps copies of outages that touch a month. Since [`Format::RECORD_GROUPS`].
     AddOutages(crate::calendar::Month, Vec<crate::shard::Outage>),
     /// Advances a move of a tenant's own records. Since [`Format::RECORD_GROUPS`].
     Records(super::records::RecordCommand),
     /// Adds or removes a region while the cluster runs. Since [`Format::RECORD_GROUPS`].
     Phase(super::PhaseCommand),
+    /// Replaces the state of the scheduled backups. Since [`Format::BACKUP_SERVICE`].
+    SetBackupSchedule(super::ScheduleState),
 }
 
 impl MetaCommand {
@@ -150,7 +154,10 @@ impl MetaCommand {
             | Self::Undrain { .. }
             | Self::AddSharedToken { .. } => Format::TARGETS,
             Self::SetRegionReplicas { .. } => Format::REGION_SETTINGS,
-            Self::AddOutages(..) | Self::Records(_) | Self::Phase(_) => Format::RECORD_GROUPS,
+            Self::ConfirmCopies(_) | Self::AddOutages(..) | Self::Records(_) | Self::Phase(_) => {
+                Format::RECORD_GROUPS
+            }
+            Self::SetBackupSchedule(_) => Format::BACKUP_SERVICE,
         }
     }
 }

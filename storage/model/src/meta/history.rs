@@ -103,13 +103,16 @@ pub fn copies_changed(state: &impl StateRead, tenant: TenantId) -> Result<UnixMi
 
 pub(super) fn note_copies_changed(
     state: &mut impl StateWrite,
+    meta: &mut MetaState,
     tenant: TenantId,
-    now: UnixMillis,
 ) -> Result<(), StateError> {
     if state.format() < Format::RECORD_GROUPS {
         return Ok(());
     }
-    TenantHistory::change(state, tenant, |history| history.copies_changed.0 = now)
+    meta.records.copies_changed = meta.log_time;
+    TenantHistory::change(state, tenant, |history| {
+        history.copies_changed.0 = meta.log_time;
+    })
 }
 
 /// Whether a restore has made the tenant.

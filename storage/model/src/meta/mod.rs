@@ -6,6 +6,7 @@
 //! nothing.
 
 mod admission;
+mod backup_schedule;
 mod command;
 mod drain;
 mod dry_run;
@@ -24,6 +25,7 @@ pub mod tenants;
 mod testing;
 
 pub use admission::INVALID_TOKEN;
+pub use backup_schedule::ScheduleState;
 pub use command::{MetaCommand, MetaOutcome};
 pub use dry_run::refusal;
 pub use region_phases::{PhaseCommand, RegionPhase};
@@ -296,8 +298,10 @@ impl MetaState {
             MetaCommand::UseMasterKey(key) => self.use_master_key(*key),
             MetaCommand::Region(command) => self.change_region(*command),
             MetaCommand::Records(command) => self.advance_records(state, command)?,
+            MetaCommand::ConfirmCopies(time) => Ok(self.records.confirm_copies(*time)),
             MetaCommand::AddOutages(month, new) => outages::add(state, *month, new)?,
             MetaCommand::Phase(command) => self.change_phase(state, command)?,
+            MetaCommand::SetBackupSchedule(next) => next.store(state)?,
             MetaCommand::CancelLeave { node } => self.cancel_leave(*node),
             MetaCommand::SetTargets(targets) => self.set_targets(state, targets),
             MetaCommand::Drain { node, retire } => self.drain(*node, *retire),

@@ -33,9 +33,13 @@ pub struct RecordGroups {
     pub switches: u64,
     /// When a region has last changed its phase.
     pub regions_changed: UnixMillis,
+    /// When a tenant's copies or regions have last changed.
+    pub copies_changed: UnixMillis,
+    /// The last of these times after which all sessions of tenants with `geo-sync` were seen to have their copies.
+    pub copies_confirmed: Option<UnixMillis>,
 }
 
-tagged_fields!(RecordGroups { 1: regions, 2: founders, 3: switches } optional { 4: regions_changed });
+tagged_fields!(RecordGroups { 1: regions, 2: founders, 3: switches } optional { 4: regions_changed, 5: copies_changed, 6: copies_confirmed });
 
 /// Where a tenant's own records are.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +74,13 @@ pub enum RecordCommand {
     Switch(RecordMove),
     /// The old groups have deleted them, with these erasures.
     Finish(RecordMove, BTreeMap<GroupId, u64>),
+}
+
+impl RecordGroups {
+    pub(super) fn confirm_copies(&mut self, time: UnixMillis) -> MetaOutcome {
+        self.copies_confirmed = self.copies_confirmed.max(Some(time));
+        MetaOutcome::Done
+    }
 }
 
 impl RecordPlace {

@@ -7,6 +7,7 @@
 //! Since format 8, a log keeps its newest [`MAX_AUDIT_RECORDS`] records. The hash of the removed ones is kept, so that
 //! the others can still be verified.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
@@ -203,5 +204,44 @@ pub(super) fn append(
             record.number.saturating_sub(MAX_AUDIT_RECORDS),
         )?;
     }
+    Ok(())
+}
+
+/// Adds records from a backup of `cluster`. `before` is the hash of the record before the first one.
+///
+/// A log without other records becomes the backup's, hash for hash. One with others gets those that it lacks at its end,
+/// with their times and ids.
+pub(super) fn restore(
+    state: &mut impl StateWrite,
+    tenant: TenantId,
+    cluster: [u8; 16],
+    before: [u8; 32],
+    records: &[AuditRecord],
+) -> Result<(), StateError> {
+    if let Some(first) = records.first()
+        && first.number > 1
+        && audit_head(state, tenant)?.records == 0
+    {
+        let removed = codec::encode(&LedgerHead {
+            records: first.number.saturating_sub(1),
+            hash: before,
+        });
+        state.put(Key::AuditHead(tenant), removed.clone());
+        state.put(Key::AuditTruncated(tenant), removed);
+    }
+    let mut imported: BTreeMap<[u8; 16], u64> =
+        state::load(state, &Key::AuditImported(tenant))?.unwrap_or_default();
+    let (last, removed) = (
+        imported.entry(cluster).or_default(),
+        removed_audit_records(state, tenant)?.records,
+    );
+    for record in records {
+        let own: Option<AuditRecord> = state::load(state, &Key::Audit(tenant, record.number))?;
+        if record.number > removed.max(*last) && own.as_ref() != Some(record) {
+            append(state, tenant, record.act.clone(), record.at)?;
+            *last = record.number;
+        }
+    }
+    state.put(Key::AuditImported(tenant), codec::encode(&imported));
     Ok(())
 }

@@ -6,6 +6,7 @@
 
 use bincode::{Decode, Encode};
 
+use super::audit::{self, AuditRecord};
 use super::invoices::{self, MonthDetails};
 use super::outbox::{self, Announced};
 use super::webhooks::{TenantWebhooks, WebhookBackup};
@@ -80,6 +81,8 @@ pub struct LedgerOrigin {
 pub struct LedgerPosition {
     /// The records.
     pub head: LedgerHead,
+    /// The records of the audit log. Since format 15.
+    pub audit: Added<LedgerHead>,
     /// The month of the last stored invoice.
     pub invoice: Option<Month>,
 }
@@ -93,6 +96,35 @@ impl LedgerPosition {
         let last: Option<LedgerRecord> =
             state::load(state, &Key::Ledger(tenant, self.head.records))?;
         Ok(last.map_or(self.head.records == 0, |last| last.hash == self.head.hash))
+    }
+
+    /// The next records of the audit log, at most `limit`, and moves on past them. A log that does not have this position
+    /// is read from its oldest record.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn next_audit_records(
+        &mut self,
+        state: &impl StateRead,
+        tenant: TenantId,
+        limit: usize,
+    ) -> Result<Option<LedgerPart>, StateError> {
+        let last: Option<AuditRecord> =
+            state::load(state, &Key::Audit(tenant, self.audit.records))?;
+        let before = if last.is_some_and(|last| last.hash == self.audit.hash) {
+            *self.audit
+        } else {
+            audit::removed_audit_records(state, tenant)?
+        };
+        let records = audit::audit_records(state, tenant, before.records, limit)?;
+        let Some(last) = records.last() else {
+            return Ok(None);
+        };
+        *self.audit = LedgerHead {
+            records: last.number,
+            hash: last.hash,
+        };
+        Ok(Some(LedgerPart::Audit(before.hash, records)))
     }
 
     /// The first stored invoice after this position.
@@ -213,6 +245,8 @@ pub enum LedgerPart {
     Invoice(Box<Invoice>),
     /// The rest.
     Summary(Box<LedgerSummary>),
+    /// Records of the audit log in order, after the record with this hash. Since format 15.
+    Audit([u8; 32], Vec<AuditRecord>),
 }
 
 /// Restores a part of a ledger. A summary is rejected with [`Rejection::Exists`] if the ledger lacks the backup's
@@ -238,6 +272,9 @@ impl LedgerRestore {
         match &self.part {
             LedgerPart::Records(records) => {
                 restore_records(state, tenant, records, &self.origin, may_extend)?;
+            }
+            LedgerPart::Audit(before, records) => {
+                audit::restore(state, tenant, self.origin.cluster, *before, records)?;
             }
             LedgerPart::Invoice(invoice) => {
                 let total = MonthTotal::load(state, tenant, invoice.month)?;

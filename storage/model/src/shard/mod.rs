@@ -149,9 +149,10 @@ pub use redirects::pending_redirects;
 pub use remembered_requests::{RememberedRequest, RememberedRequests};
 pub use rename::Rename;
 pub use replication::{
-    Conflict, FailoverStep, FeedBatch, FeedPosition, FeedProgress, FeedUpdate, LostBranch,
-    ReplicationCounts, ReplicationStep, SessionReplica, TakeoverState, conflicts, conflicts_of,
-    feed_entries, feed_update, followed_shards, sessions_with_conflicts, withheld_update,
+    Conflict, FailoverStep, FeedBatch, FeedPosition, FeedProgress, FeedUpdate, Holding, LostBranch,
+    Replacement, ReplicationCounts, ReplicationStep, SessionReplica, TakeoverState, conflicts,
+    conflicts_of, feed_entries, feed_update, followed_shards, sessions_with_conflicts,
+    withheld_update,
 };
 pub use retained::retained_bytes;
 pub use revision::Revision;
@@ -456,8 +457,8 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
                 erase::undelete(state, key, *policy, now, &mut applied.events)?
             }
             Command::Restore(tenant, session, home, arrival) => {
-                let (key, what) = (SessionKey::new(*tenant, *session), (*home, &**arrival));
-                erase::restore(state, key, what.0, what.1, now, &mut applied.events)?
+                let key = SessionKey::new(*tenant, *session);
+                erase::restore(state, key, *home, arrival, now, &mut applied.events)?
             }
             Command::Replicate(step) => step.apply(state, now, &mut applied.events)?,
             Command::TrimRetained { tenant, budget } => retained::trim(state, *tenant, *budget)?,

@@ -38,7 +38,7 @@ pub struct SessionTransfer {
 
 /// The first epoch for sessions that are restored from a backup. Moves, undeletions and the first 2,047 losses of
 /// regions use lower ones.
-const RESTORED: u32 = 1 << 31;
+pub(super) const RESTORED: u32 = 1 << 31;
 /// 2026-01-01T00:00:00Z. From then on, each second has its own epoch for restores.
 const RESTORES_SINCE: Duration = Duration::from_secs(1_767_225_600);
 

@@ -419,7 +419,7 @@ fn variables_of_other_programs_are_ignored() {
     let others = others
         .split(' ')
         .map(|name| (name.to_owned(), "1".to_owned()));
-    let found = client::settings(others);
+    let found = variables::settings(others);
     assert!(found.is_empty(), "{found:?}");
 }
 
@@ -441,7 +441,7 @@ fn variables_of_aws_are_settings() {
         ("AWS_TIMEOUT", "timeout"),
         ("AWS_WEB_IDENTITY_TOKEN_FILE", "web_identity_token_file"),
     ] {
-        let found = client::settings(pairs(&[(name, "1"), ("AWS_PROFILE", "unknown")]));
+        let found = variables::settings(pairs(&[(name, "1"), ("AWS_PROFILE", "unknown")]));
         assert_eq!(found, [(key(setting), "1".to_owned())], "{name}");
     }
 }
@@ -456,7 +456,7 @@ fn the_endpoint_for_s3_has_priority_over_the_one_for_all_services() {
         ([("", "own"), ("_URL_S3", "s3")], "own"),
     ] {
         let named = variables.map(|(end, value)| (format!("AWS_ENDPOINT{end}"), value.to_owned()));
-        let found = client::settings(named);
+        let found = variables::settings(named);
         assert_eq!(
             found,
             [(AmazonS3ConfigKey::Endpoint, endpoint.to_owned())],

@@ -15,6 +15,9 @@ pub struct RecoverArgs {
     /// Sets one key of the configuration, as for `pspd serve`.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub settings: Vec<String>,
+    /// A copy of the data folder of another node that survived. Each group is taken from its newest replica. May be repeated.
+    #[arg(long, value_name = "FOLDER")]
+    pub with: Vec<PathBuf>,
     /// Continue with this node alone. All other nodes, and every write that only they have, are given up for good.
     /// Never use this while they may run or come back.
     #[arg(long)]

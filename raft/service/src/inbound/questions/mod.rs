@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 
+use crate::backup::sessions::HoldingQuery;
 use crate::billing::ledgers::queries::{
     GrantedQuery, InvoiceQuery, KeySeatsQuery, MissedCallsQuery, MonthQuery, OutagesQuery,
     RightsQuery, UnbookedQuery,
@@ -16,6 +17,7 @@ use crate::error::TryError;
 use crate::events::details::DetailsQuery;
 use crate::parts::Parts;
 use crate::regions::access_log::LastServed;
+use crate::regions::backfill::LacksCopiesQuery;
 use crate::regions::failover::conflicts::{ConflictingQuery, ConflictsQuery};
 use crate::regions::homes::LocationQuery;
 use crate::regions::leases::continuity::KnowsRegionState;
@@ -75,6 +77,7 @@ impl Parts {
         let answer = answer! {
             UnbookedQuery: node,
             MonthQuery: node,
+            HoldingQuery: node,
             RecordsQuery: node,
             DaysQuery: node,
             CallsQuery: node,
@@ -103,6 +106,7 @@ impl Parts {
             RightsQuery: node,
             KeySeatsQuery: node,
             OutagesQuery: node,
+            LacksCopiesQuery: node,
             MissedCallsQuery: node,
             RegionCallsQuery: node,
             SourcesQuery: node,

@@ -33,6 +33,7 @@ use crate::routing::wire::{Reply, Request};
 use crate::tenancy::storage_limits::StorageLimits;
 use raft_api::shard::ShardGroup;
 use receive::keys_brought;
+pub(crate) use receive::open_error;
 
 /// Chunks that are sent at a time.
 const CONCURRENT_CHUNKS: usize = 8;
@@ -176,6 +177,11 @@ impl Proposer {
                 let SessionTransfer { key, live, .. } = &mut **arrival;
                 self.rewrap_and_index(&place, *session, key, live)?;
             }
+            Command::Replicate(ReplicationStep::Replace(step)) => {
+                let place = self.tenant_context(group, step.key.tenant, until).await?;
+                let SessionTransfer { key, live, .. } = &mut step.backup;
+                self.rewrap_and_index(&place, step.key.session, key, live)?;
+            }
             Command::Replicate(ReplicationStep::ApplyBatch(batch)) => {
                 Box::pin(self.prepare_batch(group, batch, until)).await?;
             }
@@ -213,6 +219,7 @@ impl Proposer {
             Command::Undelete {
                 tenant, session, ..
             } => Some(SessionKey::new(*tenant, *session)),
+            Command::Replicate(ReplicationStep::Replace(step)) => Some(step.key),
             Command::Replicate(ReplicationStep::Failover(step)) => match &**step {
                 FailoverStep::ResolveConflict { session_key, .. } => Some(*session_key),
                 _ => None,

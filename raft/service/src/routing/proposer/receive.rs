@@ -37,7 +37,7 @@ pub(crate) struct TenantContext {
 
 /// The error for a key or summary that does not open. With [`NotReadyReason::NoMasterKey`], the command can be tried
 /// again once this node's file has the master key.
-fn open_error(error: impl Into<ContentError>) -> TryError {
+pub(crate) fn open_error(error: impl Into<ContentError>) -> TryError {
     match error.into() {
         ContentError::Seal(error @ SealError::NoMasterKey(_)) => {
             tracing::warn!(%error, "a session from another region cannot be stored until this node has its master key");
@@ -53,6 +53,7 @@ pub(crate) fn keys_brought(command: &Command) -> Vec<&Blob> {
         Command::Move(_, _, MoveStep::Stage(arrival)) | Command::Restore(_, _, _, arrival) => {
             vec![&arrival.key]
         }
+        Command::Replicate(ReplicationStep::Replace(step)) => vec![&step.backup.key],
         Command::Replicate(ReplicationStep::ApplyBatch(batch)) => {
             let sent = batch.sessions.iter();
             let keys = sent.filter_map(|(_, _, sent)| match sent {

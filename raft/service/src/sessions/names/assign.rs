@@ -69,6 +69,41 @@ impl Names {
         self.bind_or_remove(key, may_bind, deadline).await
     }
 
+    /// Takes a session's name from it.
+    pub(crate) async fn take_name(
+        &self,
+        key: SessionKey,
+        name: &SessionName,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        // An open binding to a session without a name would count as a naming in progress.
+        let expected = self.record(key.tenant, name, None, deadline).await?.binding;
+        if let Some(stored) = expected.filter(|stored| stored.session == key.session) {
+            let new = NameBinding {
+                open_until: unbound(key.session).open_until,
+                ..stored
+            };
+            self.record(key.tenant, name, Some(Swap { expected, new }), deadline)
+                .await?;
+        }
+
+        self.bind_or_remove(key, false, deadline).await.map(drop)
+    }
+
+    /// The session that has a name now.
+    pub(crate) async fn holder(
+        &self,
+        tenant: TenantId,
+        name: &SessionName,
+        deadline: Instant,
+    ) -> Result<Option<SessionKey>, Failure> {
+        let Some(binding) = self.record(tenant, name, None, deadline).await?.binding else {
+            return Ok(None);
+        };
+        let key = SessionKey::new(tenant, binding.session);
+        Ok((self.current_name(key, deadline).await?.as_ref() == Some(name)).then_some(key))
+    }
+
     /// The name that a session has now.
     pub(crate) async fn current_name(
         &self,
@@ -211,7 +246,7 @@ impl Names {
     }
 
     /// The settings for a change of one of a tenant's sessions that no client has asked for.
-    fn policy_of(&self, tenant: TenantId) -> Result<Policy, TryError> {
+    pub(crate) fn policy_of(&self, tenant: TenantId) -> Result<Policy, TryError> {
         let query = |view: &View| Ok((tenants::load(view, tenant)?, Plans::load(view)?));
         let (record, plans) = self.node.read_meta(query)?;
         Ok(record.map_or_else(Policy::default, |record| Policy {

@@ -81,6 +81,7 @@ impl<'a> NameLookup<'a> {
             self.former = cached.former;
             return Ok(cached.binding);
         }
+        self.names.check_recovered()?;
         if self.names.node.has_other_regions()
             && let Some(near) = Box::pin(self.confirmed_nearby()).await
         {
@@ -267,7 +268,7 @@ impl<'a> NameLookup<'a> {
         let is_lost_claim = names.is_lost_claim(self.tenant, binding);
         let until = self.deadline.min(Instant::now() + SEARCH_TIMEOUT);
         let query = |group| names.router.query(group, LocationQuery(key), until);
-        let (mut has_ended, mut is_unknown) = (false, true);
+        let (mut has_ended, mut is_unknown) = (false, !groups.is_empty());
         for reply in join_all(groups.into_iter().map(query)).await {
             is_unknown &= reply == Ok(Location::Unknown);
             match reply {

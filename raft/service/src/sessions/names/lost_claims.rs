@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use model::id::{SessionKey, TenantId, Version};
-use model::limits::NAME_CLAIM_TTL;
+
 use model::meta::{LOSS_TIMEOUT, history};
 use model::shard::{BindingBasis, NameBinding, Record};
 use model::tenant::replication::{
@@ -36,20 +36,21 @@ impl Names {
     }
 
     /// Whether the session of a claim would be known elsewhere, and its region is the only one that is lost. That holds if
-    /// the claim was made under `geo-sync`, or was still open when the region fell silent.
+    /// the tenant's copies are confirmed, or the claim was still open when the region fell silent.
     pub(super) fn is_lost_claim(&self, tenant: TenantId, binding: &NameBinding) -> bool {
         let map = self.regions.meta_state();
         let lost = map.region_state(binding.session.birth_region()).lost;
-        // After a lease's time, each node that serves knows the tenant's settings.
-        let was_synchronous = self
+        let has_copies = self
             .node
             .read_meta(|view| history::copies_changed(view, tenant))
-            .is_ok_and(|since| since.plus(LOSS_TIMEOUT + NAME_CLAIM_TTL) < binding.open_until);
+            .is_ok_and(|changed| map.records.copies_confirmed >= Some(changed));
         // An operator's declaration does not wait for the end of the lease.
         lost.is_some_and(|lost| {
-            (was_synchronous || binding.open_until.plus(LOSS_TIMEOUT) > lost.since)
+            (has_copies
+                || *binding.basis == BindingBasis::NewSession
+                    && binding.open_until.plus(LOSS_TIMEOUT) > lost.since)
                 && (!lost.by_operator || lost.since.plus(LOSS_TIMEOUT) < self.node.clock.now())
-        }) && *binding.basis == BindingBasis::NewSession
+        }) && *binding.basis != BindingBasis::Confirmed
             && map
                 .regions
                 .keys()

@@ -13,6 +13,7 @@
 //! | `naming.rs` | gives a name to an existing session |
 //! | `assign.rs` | the names of sessions that come back |
 //! | `lost_claims.rs` | names that were claimed just as their session's region was lost |
+//! | `recovery.rs` | binds all names again after `pspd recover` |
 //! | `cleanup.rs` | removes the bindings of erased and vanished sessions |
 //!
 //! Guarantee: a request by name reaches a session only if the session has that name, in an epoch for which the name
@@ -27,6 +28,7 @@ mod last;
 mod lookup;
 mod lost_claims;
 mod naming;
+mod recovery;
 pub(crate) mod repeats;
 mod requests;
 mod sharing;
@@ -35,6 +37,7 @@ pub(crate) use cache::NameCache;
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -134,6 +137,7 @@ impl NamedSessions for Service {
         timeout: Duration,
     ) -> Result<LastSession, Failure> {
         let (names, deadline) = (&self.parts.names, deadline_in(timeout));
+        names.check_recovered()?;
         names
             .resolve_last(tenant, name, idempotency, deadline)
             .await
@@ -192,6 +196,8 @@ pub(crate) struct Names {
     writes: Arc<Writes>,
     reads: Arc<Reads>,
     pub(crate) name_cache: NameCache,
+    /// Whether requests by name must wait for `recovery.rs`.
+    is_recovering: AtomicBool,
 }
 
 impl Names {
@@ -205,6 +211,7 @@ impl Names {
             writes: Arc::clone(writes),
             reads: Arc::clone(reads),
             name_cache: NameCache::default(),
+            is_recovering: AtomicBool::new(false),
         }
     }
 }

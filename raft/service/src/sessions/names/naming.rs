@@ -46,6 +46,7 @@ impl Names {
         access: &Access,
         deadline: Instant,
     ) -> Result<(), Failure> {
+        self.check_recovered()?;
         let mut naming = Naming::new(self, key, name, access.policy(), deadline);
         naming.access = Some(access);
         naming.run().await

@@ -456,7 +456,7 @@ fn change_all(
             old.replication != record.replication || old.residency != record.residency
         })
     {
-        history::note_copies_changed(state, tenant, meta.log_time)?;
+        history::note_copies_changed(state, meta, tenant)?;
     }
     if changed.is_ok() && had_no_limit && record.limits(plans).live_sessions.is_some() {
         history::note_limited(state, tenant, meta.log_time)?;

@@ -101,6 +101,7 @@ kinds! {
     Audit(0),
     AuditHead(),
     AuditTruncated(),
+    AuditImported(),
     AuditQuota(),
     SessionInbox(),
     Webhooks(),

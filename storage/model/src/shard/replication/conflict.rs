@@ -406,7 +406,11 @@ pub(super) fn resolve_conflict(
     };
     match (record, &conflict.content, take) {
         (Some(Record::Live(live)), Some((other, body)), Some(_)) => {
-            let lost = LostContent { live: other, body };
+            let lost = LostContent {
+                live: other,
+                body,
+                updated: now,
+            };
             take_lost_content(state, key, live, lost, policy, now, events)?;
         }
         (Some(Record::Live(live)), None, Some(_)) => {
@@ -414,7 +418,11 @@ pub(super) fn resolve_conflict(
             record_removal(state, key, now)?;
         }
         (Some(Record::Tombstone(ended)), Some((other, body)), Some(home)) => {
-            let lost = LostContent { live: other, body };
+            let lost = LostContent {
+                live: other,
+                body,
+                updated: now,
+            };
             restore_lost_content(state, key, &ended, home, lost, now, events)?;
         }
         _ => {}

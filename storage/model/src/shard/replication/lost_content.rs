@@ -21,6 +21,8 @@ use crate::time::UnixMillis;
 pub(super) struct LostContent<'a> {
     pub(super) live: &'a Live,
     pub(super) body: &'a Body,
+    /// What the session shows as the time of its last write.
+    pub(super) updated: UnixMillis,
 }
 
 /// Gives a session the content of the lost branch, in a new epoch. Its own content is kept as an older version.
@@ -28,7 +30,11 @@ pub(super) fn take_lost_content(
     state: &mut impl StateWrite,
     key: SessionKey,
     mut live: Live,
-    LostContent { live: other, body }: LostContent<'_>,
+    LostContent {
+        live: other,
+        body,
+        updated,
+    }: LostContent<'_>,
     policy: Policy,
     now: UnixMillis,
     events: &mut Vec<Event>,
@@ -54,7 +60,7 @@ pub(super) fn take_lost_content(
     let live = Live {
         version: Version::new(epoch, live.version.revision.saturating_add(1)),
         highest_epoch: epoch,
-        updated: now,
+        updated,
         expires: sweep::renewable_expiry(other.expires, now),
         summary: other.summary.clone(),
         index_tokens: other.index_tokens.clone(),
@@ -78,7 +84,11 @@ pub(super) fn restore_lost_content(
     session_key: SessionKey,
     ended: &Tombstone,
     home: RegionId,
-    LostContent { live: other, body }: LostContent<'_>,
+    LostContent {
+        live: other,
+        body,
+        updated,
+    }: LostContent<'_>,
     now: UnixMillis,
     events: &mut Vec<Event>,
 ) -> Result<(), StateError> {
@@ -99,7 +109,7 @@ pub(super) fn restore_lost_content(
     live.feed_position = ended.change;
     live.expires = sweep::renewable_expiry(live.expires, now);
     if state.format() >= Format::RENEWAL_AFTER_WRITE {
-        live.updated = now;
+        live.updated = updated;
     }
     if state.format() >= Format::VERSION_LISTS {
         // The versions between the lost one and the new one had other contents.

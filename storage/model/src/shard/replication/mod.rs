@@ -34,12 +34,14 @@ mod feed;
 mod feed_progress;
 mod follow;
 mod lost_content;
+mod replacement;
 
 pub use conflict::{Conflict, conflicts, conflicts_of, sessions_with_conflicts};
 pub use failover::{FailoverStep, LostBranch, TakeoverState};
 pub use feed::{FeedPosition, ReplicationCounts, feed_entries, feed_update, withheld_update};
 pub use feed_progress::{FeedProgress, followed_shards};
 pub use follow::{FeedBatch, FeedUpdate, SessionReplica};
+pub use replacement::{Holding, Replacement};
 
 pub(super) use conflict::{
     abandon_staged, conflicts_kept_until, has_conflicts, remove_conflicts, remove_key_if_unneeded,
@@ -84,6 +86,8 @@ pub enum ReplicationStep {
     Failover(Box<FailoverStep>),
     /// Like [`crate::shard::Command::Sweep`], while another region may have taken over this shard's sessions.
     SweepIsolated,
+    /// Restores a session from a backup over what the shard has. Since format 15.
+    Replace(Box<Replacement>),
 }
 
 impl ReplicationStep {
@@ -99,6 +103,7 @@ impl ReplicationStep {
             | Self::Degraded(_)
             | Self::SweepIsolated => 0,
             Self::Failover(step) => step.weight(),
+            Self::Replace(replacement) => replacement.backup.weight(),
         }
     }
 
@@ -124,6 +129,7 @@ impl ReplicationStep {
                 feed_progress::round_cleared(state, shard.0, shard.1, *round)?
             }
             Self::Failover(step) => return step.apply(state, now, events),
+            Self::Replace(replacement) => return replacement.apply(state, now, events),
             Self::SweepIsolated => return sweep::apply(state, now, true, events),
         };
         Ok(Outcome::Done { changed })

@@ -18,7 +18,7 @@ impl Shard {
         let head = LedgerHead::load(&self.state, TENANT).unwrap();
         let position = LedgerPosition {
             head,
-            invoice: None,
+            ..LedgerPosition::default()
         };
         let summary = LedgerSummary::load(
             &self.state,

@@ -63,8 +63,12 @@ impl Clients {
     }
 
     fn is_moving(&self) -> bool {
+        self.is_moving_in(EU)
+    }
+
+    fn is_moving_in(&self, region: RegionId) -> bool {
         self.regions
-            .service(EU)
+            .service(region)
             .parts
             .core
             .node
@@ -191,8 +195,18 @@ async fn records_move_under_load_after_an_upgrade_and_after_each_change_of_the_p
     users.regions.upgrade();
     saved.extend(users.work_during_move(1).await);
     for (round, regions) in (2..).zip([vec![], vec![EU, US, AP], vec![EU]]) {
-        users.set(TenantChange::Regions(regions)).await;
-        saved.extend(users.work_during_move(round).await);
+        // The move may be over before the change is answered.
+        let work = async {
+            until("the move begins", async || {
+                [EU, US, AP]
+                    .into_iter()
+                    .all(|region| users.is_moving_in(region))
+                    .then_some(())
+            })
+            .await;
+            users.work_during_move(round).await
+        };
+        saved.extend(tokio::join!(users.set(TenantChange::Regions(regions)), work).1);
     }
     users.forget_names(AP).await;
     for (name, session) in &saved {
@@ -352,8 +366,7 @@ async fn a_revocation_in_a_region_that_is_cut_off_and_restarts_reaches_the_other
 
 #[tokio::test(start_paused = true)]
 async fn a_name_whose_first_save_failed_long_before_the_loss_of_its_region_is_free() {
-    let (users, _) = Clients::new(STRICT, &[]).await;
-    until_passed(model::meta::LOSS_TIMEOUT).await;
+    let (users, _) = Clients::new(NO_COPIES, &[]).await;
     let refused = users.request(
         users.id(AP, None).await,
         WriteOp::Put(Blob("not JSON".into())),
@@ -363,6 +376,7 @@ async fn a_name_whose_first_save_failed_long_before_the_loss_of_its_region_is_fr
         .write_named(named_write("shop", refused), &NoPermit)
         .await
         .unwrap_err();
+    users.set(TenantChange::Replication(STRICT)).await;
     until_passed(Duration::from_mins(2)).await;
     users.regions.kill(AP);
     until_passed(Duration::from_secs(15)).await;

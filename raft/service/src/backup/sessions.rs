@@ -1,0 +1,386 @@
+//! Restores the sessions of a backup, and compares them with the cluster's.
+//!
+//! Of two states of a session, and of two sessions with one name, the one that was written later wins, unless the restore
+//! overwrites. An erased session stays erased. Before format 15, whatever the cluster has wins.
+
+use std::collections::BTreeSet;
+
+use bincode::{Decode, Encode};
+use futures::future::BoxFuture;
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use interface::{Failure, Refused};
+use model::backup::{Comparison, Frame};
+use model::codec::Blob;
+use model::format::Format;
+use model::id::{ChunkId, GroupId, RegionId, SessionKey, TenantId};
+use model::name::SessionName;
+use model::shard::records::RecordStep;
+use model::shard::{
+    Command, Holding, Outcome, Rejection, Replacement, ReplicationStep, SessionTransfer, TenantKeys,
+};
+use model::time::UnixMillis;
+
+use super::{Backups, STEP_TIMEOUT};
+use crate::Service;
+use crate::encryption::content::open_summary;
+use crate::error::{NotReadyReason, TryError};
+use crate::node::local_node::LocalNode;
+use crate::routing::deadline::deadline_in;
+use crate::routing::links::group_in_region;
+use crate::routing::router::query::{GroupQuery, Queried};
+
+/// Sessions, or chunks of bodies, that are restored at a time.
+const CONCURRENT_COMMANDS: usize = 256;
+/// Most pointers that lead to a session's region.
+const MAX_HOPS: usize = 8;
+
+/// The sessions of one request.
+#[derive(Default)]
+pub(super) struct Batch {
+    pub(super) chunks: Vec<(SessionKey, ChunkId, Blob)>,
+    pub(super) sessions: Vec<(SessionKey, Box<SessionTransfer>)>,
+    pub(super) overwrites: bool,
+}
+
+/// The caller sends the batch again.
+fn undecided(_: Failure) -> TryError {
+    TryError::NotReady(NotReadyReason::NoQuorum)
+}
+
+impl Service {
+    /// Compares each [`Frame::Session`] with the cluster, in order. It changes nothing.
+    ///
+    /// # Errors
+    /// [`Refused::Invalid`] on an edge and before format 15. Others if a session's region does not answer.
+    pub fn compare_backup(
+        &self,
+        frames: Vec<Frame>,
+    ) -> BoxFuture<'_, Result<Vec<Comparison>, Failure>> {
+        Box::pin(async move {
+            self.parts
+                .backups
+                .compare(frames)
+                .await
+                .map_err(|error| error.into_failure(false))
+        })
+    }
+}
+
+impl Backups {
+    async fn compare(&self, frames: Vec<Frame>) -> Result<Vec<Comparison>, TryError> {
+        self.node.refuse_on_edge()?;
+        if !self.node.writes_format(Format::BACKUP_SERVICE)? {
+            return Err(Refused::Invalid(
+                "the cluster still writes an older format: run `pspd cluster upgrade`".to_owned(),
+            )
+            .into());
+        }
+        self.node.meta()?.barrier(STEP_TIMEOUT).await?;
+        let mut each = Vec::new();
+        for frame in frames {
+            if let Frame::Session(tenant, session, backup) = frame {
+                each.push(Box::pin(
+                    self.compare_session(SessionKey { tenant, session }, backup),
+                ));
+            }
+        }
+        stream::iter(each)
+            .buffered(CONCURRENT_COMMANDS)
+            .try_collect()
+            .await
+    }
+
+    async fn compare_session(
+        &self,
+        key: SessionKey,
+        backup: Box<SessionTransfer>,
+    ) -> Result<Comparison, TryError> {
+        let (name, is_known) = (
+            self.name_in(key, &backup)?,
+            self.node.tenant(key.tenant)?.is_some(),
+        );
+        let holding = if is_known {
+            self.find(key).await?.1
+        } else {
+            Holding::Missing
+        };
+        let holder = match &name {
+            Some(name) if is_known && holding != Holding::Erased => {
+                self.holder(key.tenant, name).await?
+            }
+            _ => None,
+        };
+        Ok(Comparison {
+            name: name.map(|name| name.as_str().to_owned()),
+            found: holding.compare(key, &backup),
+            name_holder: holder.map(|(holder, _)| holder.session.to_string()),
+            has_newer_namesake: holder
+                .is_some_and(|(holder, updated)| holder != key && updated >= backup.live.updated),
+        })
+    }
+
+    /// Returns the number of sessions that have changed.
+    pub(super) async fn restore_sessions(&self, batch: Batch) -> Result<u64, TryError> {
+        let mut sessions = Vec::new();
+        self.check_tenants_exist(batch.sessions.iter().map(|(key, _)| key.tenant).collect())
+            .await?;
+        for (key, backup) in batch.sessions {
+            let name = self.name_in(key, &backup)?;
+            sessions.push(Box::pin(self.restore_session(
+                key,
+                backup,
+                name,
+                batch.overwrites,
+            )));
+        }
+        // A body comes after the chunks that it refers to.
+        stream::iter(batch.chunks)
+            .map(Ok)
+            .try_for_each_concurrent(CONCURRENT_COMMANDS, |(key, chunk, data)| async move {
+                let ((home, holding), tenant) = (self.find(key).await?, key.tenant);
+                if holding != Holding::Erased {
+                    self.propose(
+                        key,
+                        home,
+                        Command::PutChunk {
+                            tenant,
+                            chunk,
+                            data,
+                        },
+                    )
+                    .await?;
+                }
+                Ok::<_, TryError>(())
+            })
+            .await?;
+        let changed: Vec<u64> = stream::iter(sessions)
+            .buffer_unordered(CONCURRENT_COMMANDS)
+            .try_collect()
+            .await?;
+        Ok(changed.iter().sum())
+    }
+
+    async fn restore_session(
+        &self,
+        key: SessionKey,
+        mut backup: Box<SessionTransfer>,
+        name: Option<SessionName>,
+        overwrites: bool,
+    ) -> Result<u64, TryError> {
+        let ((home, holding), updated) = (self.find(key).await?, backup.live.updated);
+        backup.prepare_restore(self.node.clock.now());
+        if let Holding::Elsewhere(gone) = holding {
+            self.propose(
+                key,
+                home,
+                Command::Records(Box::new(RecordStep::DropPointer(key, vec![gone]))),
+            )
+            .await?;
+        }
+        let changed = match holding {
+            Holding::Erased => return Ok(0),
+            Holding::Missing | Holding::Elsewhere(_) => {
+                self.propose(
+                    key,
+                    home,
+                    Command::Restore(key.tenant, key.session, home, backup),
+                )
+                .await?
+            }
+            _ if holding.compare(key, &backup).is_replaced(overwrites) => {
+                let step = Replacement {
+                    key,
+                    home,
+                    backup: *backup,
+                    overwrites,
+                    policy: self.names.policy_of(key.tenant)?,
+                };
+                self.propose(
+                    key,
+                    home,
+                    Command::Replicate(ReplicationStep::Replace(Box::new(step))),
+                )
+                .await?
+            }
+            _ => 0,
+        };
+        if let Some(name) = name {
+            Box::pin(self.restore_name(key, &name, (!overwrites).then_some(updated))).await?;
+        }
+        Ok(changed)
+    }
+
+    /// Binds a restored session's name: a backup has no bindings. Another session keeps it if it was written after `updated`.
+    async fn restore_name(
+        &self,
+        key: SessionKey,
+        name: &SessionName,
+        updated: Option<UnixMillis>,
+    ) -> Result<(), TryError> {
+        let until = deadline_in(STEP_TIMEOUT);
+        if let Some((holder, written)) = self.holder(key.tenant, name).await?
+            && holder != key
+            && updated.is_none_or(|updated| written < updated)
+            && self
+                .names
+                .current_name(key, until)
+                .await
+                .map_err(undecided)?
+                .as_ref()
+                == Some(name)
+        {
+            self.names
+                .take_name(holder, name, until)
+                .await
+                .map_err(undecided)?;
+        }
+        self.names
+            .reconcile_name(key, until)
+            .await
+            .map(drop)
+            .map_err(undecided)
+    }
+
+    /// The session that has a name, and the time of its last write.
+    async fn holder(
+        &self,
+        tenant: TenantId,
+        name: &SessionName,
+    ) -> Result<Option<(SessionKey, UnixMillis)>, TryError> {
+        let Some(key) = Box::pin(self.names.holder(tenant, name, deadline_in(STEP_TIMEOUT)))
+            .await
+            .map_err(undecided)?
+        else {
+            return Ok(None);
+        };
+        Ok(match self.find(key).await?.1 {
+            Holding::Live { updated, .. } => Some((key, updated)),
+            _ => None,
+        })
+    }
+
+    /// The region that has a session, or is to get it, and what it has. It is `Elsewhere` only in a region that is gone.
+    async fn find(&self, key: SessionKey) -> Result<(RegionId, Holding), TryError> {
+        let mut home = key.session.birth_region();
+        if self
+            .node
+            .tenant(key.tenant)?
+            .is_some_and(|record| record.erased.is_some())
+        {
+            return Ok((home, Holding::Erased));
+        }
+        if !self.node.writes_format(Format::BACKUP_SERVICE)? {
+            return Ok((home, Holding::Missing));
+        }
+        let mut first = None;
+        for _ in 0..MAX_HOPS {
+            if self.regions.is_gone(home) || self.regions.is_lost(home) {
+                home = match (Box::pin(self.homes.locate(key)).await?, first) {
+                    (Some((home, _)), _) => home,
+                    (None, _) if self.regions.is_lost(home) => home,
+                    (None, Some(first)) => return Ok((first, Holding::Elsewhere(home))),
+                    (None, None) => self.regions.ledger_region_of(key.tenant)?,
+                };
+            }
+            match self
+                .router
+                .query(
+                    self.group(key, home)?,
+                    HoldingQuery(key),
+                    deadline_in(STEP_TIMEOUT),
+                )
+                .await?
+            {
+                Holding::Elsewhere(next) => (first, home) = (first.or(Some(home)), next),
+                holding => return Ok((home, holding)),
+            }
+        }
+        Err(TryError::NotReady(NotReadyReason::Moving))
+    }
+
+    fn group(&self, key: SessionKey, region: RegionId) -> Result<GroupId, TryError> {
+        group_in_region(&self.node.links()?, key.session, region).map_err(|_unknown| {
+            Refused::Invalid(format!("this cluster has no region {}", region.get())).into()
+        })
+    }
+
+    async fn propose(
+        &self,
+        key: SessionKey,
+        region: RegionId,
+        command: Command,
+    ) -> Result<u64, TryError> {
+        match Box::pin(self.proposer.propose_to_group(
+            self.group(key, region)?,
+            &command,
+            deadline_in(STEP_TIMEOUT),
+        ))
+        .await?
+        {
+            Outcome::Done { changed } => Ok(u64::from(changed)),
+            // The session's tenant was erased since.
+            Outcome::Rejected(Rejection::Erased) => Ok(0),
+            Outcome::Rejected(Rejection::Invalid(why)) => Err(Refused::Invalid(why).into()),
+            _ => Err(TryError::Unknown),
+        }
+    }
+
+    /// The name of a session in a backup. Fails if the session does not open, or the cluster's format lacks a part of it.
+    fn name_in(
+        &self,
+        key: SessionKey,
+        backup: &SessionTransfer,
+    ) -> Result<Option<SessionName>, TryError> {
+        // A key in transport form needs none of the tenant's keys.
+        let opened = self
+            .node
+            .keys
+            .open_session_key(&TenantKeys::default(), key, &backup.key.0)
+            .map_err(crate::routing::proposer::open_error)?;
+        let summary = open_summary(&opened, key, &backup.live.summary)?;
+        for (has_it, format) in [
+            (summary.creator_tag.is_some(), Format::CREATOR_TAGS),
+            (summary.unique_name.is_some(), Format::SESSION_NAMES),
+            (
+                backup.has_equal_versions() || backup.has_notes(),
+                Format::VERSION_LISTS,
+            ),
+            (backup.has_sharing(), Format::SHARING),
+        ] {
+            if has_it {
+                self.node.needs_format(format)?;
+            }
+        }
+        Ok(summary.unique_name)
+    }
+
+    /// Refuses sessions of unknown tenants: the next new tenant could get such a tenant's number, and with it the
+    /// sessions.
+    async fn check_tenants_exist(&self, tenants: BTreeSet<TenantId>) -> Result<(), TryError> {
+        if tenants.is_empty() {
+            return Ok(());
+        }
+        self.node.meta()?.barrier(STEP_TIMEOUT).await?;
+        for tenant in tenants {
+            if self.node.tenant(tenant)?.is_none() {
+                let why = format!("there is no tenant with the number {}", tenant.0);
+                return Err(Refused::Invalid(why).into());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// What a shard has of a session. Since format 15.
+#[derive(Encode, Decode)]
+pub(crate) struct HoldingQuery(SessionKey);
+
+impl GroupQuery for HoldingQuery {
+    const NUMBER: u8 = 83;
+    type Answer = Holding;
+    type Part = LocalNode;
+
+    async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Holding, TryError> {
+        Ok(Holding::load(&at.view, self.0)?)
+    }
+}
