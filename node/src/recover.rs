@@ -136,7 +136,7 @@ fn not_recovered(config: &Config, error: RecoveryError) -> Problem {
             config.data.display()
         ),
         RecoveryError::Survivor(..) | RecoveryError::Foreign(_) => "--with takes a copy of the `data` folder of another stopped node of this cluster, each once".to_owned(),
-        RecoveryError::GivenUp(_) => "leave out its --with; to recover anew, begin with copies of all folders from before".to_owned(),
+        RecoveryError::GivenUp(_) => "this node is recovered already, and can be started; to recover anew, begin with copies of all folders from before".to_owned(),
         RecoveryError::Running => "stop `pspd serve` on this machine, then try again".to_owned(),
         RecoveryError::ManyRegions(_) => {
             "see docs/recovery.md: other regions can take over what they have copies of".to_owned()

@@ -79,7 +79,7 @@ impl Owner {
         }
         let text =
             format!("this place has the backups of cluster {cluster}, and this is cluster {other}");
-        let hint = "give each cluster a place of its own; if this cluster replaces the other one, use --adopt once";
+        let hint = "give each cluster a place of its own; if this cluster replaces the other one, run `pspd backup restore` first, and then `pspd backup create` with --adopt once";
         Problem::new(Exit::Refused, text).hint(hint)
     }
 

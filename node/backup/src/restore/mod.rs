@@ -8,7 +8,7 @@ pub use report::{Change, Restored};
 
 use std::collections::BTreeSet;
 
-use model::backup::Frame;
+use model::backup::{Difference, Frame};
 use model::id::{RegionId, SessionKey, TenantId};
 use model::meta::history::BillingStart;
 use model::tenant::Tenant;
@@ -80,7 +80,7 @@ async fn check_proof(servers: &Http, place: &BackupStore, set: &BackupSet) -> Re
         )
     {
         let text = "the cluster has another master key than the backup";
-        let hint = "restore into a cluster with the backup's master key; if this one has it, the backup was changed in its place";
+        let hint = "restore into a cluster with the backup's master key, or give a drill that --master-key-file; if this one has it, the backup was changed in its place";
         return Err(Problem::new(Exit::Refused, text).hint(hint));
     }
     if !is_proved? {
@@ -135,6 +135,14 @@ pub async fn restore(
     sessions::restore(servers, place, set, &wanted, &mut restored).await?;
     if wanted.purpose == Purpose::Serve && wanted.part.tenant.is_none() {
         owner::warn_of_drill(place, set).await;
+        // In the backup's own cluster, and in a repeated restore, such keys were revoked.
+        restored.lacks_keys = restored.keys_skipped > 0
+            && restored
+                .changes
+                .iter()
+                .any(|change| change.found == Difference::Missing)
+            && fits
+            && source.cluster.cluster != set.cluster;
         let is_whole = restored.findings.is_intact() && restored.left_out().is_empty();
         owner::hand_over(&source, place, set, is_whole, there.has_namesake_of(&kept)).await;
     }
@@ -185,7 +193,7 @@ async fn restore_tenants(
     restore_name_keys(servers, place, set, kept, restored).await?;
     restored.webhooks_left_out =
         webhooks::restore(servers, endpoints, &taken, wanted.webhooks).await?;
-    restore_keys(servers, kept, restored, |tenant| {
+    restore_keys(servers, kept, there, restored, |tenant| {
         wanted.keys || !there.all.contains_key(tenant)
     })
     .await
@@ -256,16 +264,25 @@ async fn restore_name_keys(
 async fn restore_keys(
     servers: &Http,
     kept: &Tenants,
+    there: &Tenants,
     restored: &mut Restored,
     wants: impl Fn(&TenantId) -> bool,
 ) -> Result<(), Problem> {
+    let hash = |key: &Frame| {
+        if let Frame::ApiKey(hash, _) = key {
+            Some(*hash)
+        } else {
+            None
+        }
+    };
+    let present: BTreeSet<_> = there.keys.iter().map(|(_, key)| hash(key)).collect();
     let mut skipped = 0;
     for (tenant, key) in &kept.keys {
         if restored.left_out.contains_key(tenant) {
             continue;
         }
         if !wants(tenant) {
-            skipped += 1;
+            skipped += u64::from(!present.contains(&hash(key)));
             continue;
         }
         match send_one(servers, key).await {
@@ -276,9 +293,10 @@ async fn restore_keys(
             sent => sent?,
         }
     }
+    restored.keys_skipped = skipped;
     if skipped > 0 {
         console::note(&format!(
-            "{skipped} API keys of tenants that existed already were skipped; --keys restores those that are missing, even if they were revoked since"
+            "{skipped} API keys of tenants that existed already were skipped; --keys restores them, even if they were revoked since"
         ));
     }
     Ok(())

@@ -54,6 +54,10 @@ pub struct Restored {
     pub webhooks_left_out: Vec<String>,
     /// The number of API keys that the cluster has refused.
     pub keys_left_out: u64,
+    /// The number of API keys that the cluster lacks, and that may have been revoked.
+    pub keys_skipped: u64,
+    /// Whether those were probably never restored.
+    pub(super) lacks_keys: bool,
     /// The names of the tenants that the cluster did not have.
     pub new_tenants: Vec<String>,
     /// The first 10,000 sessions that differed, or whose name did not lead to them.
@@ -191,6 +195,16 @@ impl Restored {
         .into_iter()
         .flatten()
         .collect();
+        if left.is_empty() && self.lacks_keys {
+            return Err(Problem::new(
+                Exit::Refused,
+                format!(
+                    "not all is restored: {} API keys were left out",
+                    self.keys_skipped
+                ),
+            )
+            .hint("restore again with --keys, unless you have revoked them"));
+        }
         if left.is_empty() {
             return Ok(());
         }
@@ -274,7 +288,7 @@ impl Restored {
             console::note(&missing);
         }
         let text = format!("these tenants were left out: {}", each.join("; "));
-        let hint = "all others are restored; restore these into a cluster in which no other tenant has their name or number, and `default` into one whose `default` has no sessions, or with --default";
+        let hint = "a restore takes all others; restore these into a cluster in which no other tenant has their name or number, and `default` into one whose `default` has no sessions, or with --default";
         Err(Problem::new(Exit::Refused, text).hint(hint))
     }
 }

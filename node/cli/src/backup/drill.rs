@@ -83,6 +83,9 @@ async fn drill(
     output::compact(&shape, output)?;
     restored.check_complete()?;
     if compared.changes.is_empty() && compared.new_tenants.is_empty() {
+        environment::console::note(
+            "the drill has passed: the restored node has all that the backup has",
+        );
         return Ok(());
     }
     Err(Problem::new(

@@ -7,6 +7,7 @@ mod restore;
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 
+use environment::console;
 use serde_json::{Value, json};
 
 use crate::commands::output::{self, Output, print};
@@ -56,6 +57,9 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
                 Output::Json => print(&summary(&set).to_string())?,
                 Output::Table => print_table(&set)?,
             }
+            if adopt {
+                warn_of_doubt(&place).await;
+            }
             set.check_complete()
         }
         BackupCommand::Forget { to, adopt } => {
@@ -73,6 +77,9 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
             output,
         } => {
             let place = BackupStore::open(&from)?;
+            if set.is_none() {
+                warn_of_doubt(&place).await;
+            }
             let set = BackupSet::load(&place, set.as_deref()).await?;
             let cluster = if offline {
                 Err("--offline was given".to_owned())
@@ -83,6 +90,12 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
             run_verify(cluster, &place, &set, output).await
         }
         BackupCommand::Restore(args) => Box::pin(restore::run(servers(), args, output)).await,
+    }
+}
+
+async fn warn_of_doubt(place: &BackupStore) {
+    if let Ok(Some(doubt)) = catalog::doubt(place).await {
+        console::note(&doubt.why);
     }
 }
 
@@ -119,6 +132,7 @@ async fn run_prune(args: PruneArgs, output: Option<Output>) -> Result<(), Proble
         monthly: args.keep_monthly,
     };
     let pruned = if args.dry_run {
+        console::note("this is a dry run: nothing is removed, and no bytes are counted");
         prune::plan(&place, keep).await
     } else {
         prune::prune(&place, keep).await

@@ -90,6 +90,7 @@ pub(super) fn summary(set: &BackupSet, restored: &Restored) -> Value {
         "ledgersLeftOut": restored.ledgers_left_out,
         "webhooksLeftOut": restored.webhooks_left_out,
         "namesLeftOut": restored.names_left_out,
+        "keysLeftOut": restored.keys_left_out + restored.keys_skipped,
         "missing": restored.missing,
         "deleted": restored.findings.deleted,
         "deletedSessions": restored.findings.deleted_sessions,

@@ -73,6 +73,8 @@ impl Schedule {
 
     fn read(text: &str) -> Option<Self> {
         if let Some((hour, minute)) = text.split_once(':') {
+            // TOML spells a time with its seconds.
+            let minute = minute.strip_suffix(":00").unwrap_or(minute);
             let (hour, minute): (u8, u8) = (hour.parse().ok()?, minute.parse().ok()?);
             return (hour < 24 && minute < 60)
                 .then(|| Self(DAY, (i64::from(hour) * 60 + i64::from(minute)) * 60));
@@ -97,6 +99,7 @@ fn a_schedule_is_a_time_of_the_day_or_an_interval() {
     let next = |text: &str, time| Schedule::read(text).map(|schedule| schedule.next_after(time));
     assert_eq!(next("3:30", DAY), Some(DAY + 12_600));
     assert_eq!(next("03:30", 12_600), Some(DAY + 12_600));
+    assert_eq!(next("03:30:00", 0), Some(12_600));
     assert_eq!(next("6h", DAY + 1), Some(DAY + 21_600));
     for wrong in ["24:00", "3", "0 3 * * *", "10s", "169h", ""] {
         assert_eq!(next(wrong, 0), None, "{wrong}");

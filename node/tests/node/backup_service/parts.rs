@@ -185,3 +185,18 @@ async fn a_session_that_has_lost_its_name_gets_the_content_of_the_newer_backup()
         );
     }
 }
+
+#[tokio::test]
+async fn a_restore_after_that_of_one_login_says_that_api_keys_are_missing() {
+    let place = Place::folder();
+    let old = Site::start(&place).await;
+    for name in ["urgent", "mail", "shop"] {
+        old.save(name, name).await;
+    }
+    old.back_up();
+    let new = old.successor().await;
+    new.ends("restore --tenant acme --name urgent", 0);
+    assert_ne!(new.ends("restore", 7)["keysLeftOut"], 0);
+    new.ends("restore --keys", 0);
+    assert_eq!(new.ends("restore", 0)["keysLeftOut"], 0);
+}

@@ -11,6 +11,7 @@ use interface::{
     Sessions as _, StoredSession, WriteOp, WriteRequest,
 };
 use model::calendar::Month;
+use model::format::Format;
 use model::id::{RegionId, RequestId, SessionId, SessionKey, Slot};
 use model::name::SessionName;
 use model::shard::AuditEvent;
@@ -156,7 +157,14 @@ impl User {
         let text = format!(
             "tenant {tenant}, {request:?} through node {node}, asked at {asked:?}: {end:?}"
         );
-        let is_excused = asked < *run.excused_until.lock();
+        // Before format 15, no try can be cancelled. So a save above the cap that meets a change of leaders has no known outcome.
+        let cannot_cancel = account.cap.is_some()
+            && matches!(
+                (request, &end),
+                (Request::Save(_), Some(Err(Failure::Unknown)))
+            )
+            && chosen.is_some_and(|(_, at)| at.host.status().format < Format::RECORD_GROUPS.0);
+        let is_excused = cannot_cancel || asked < *run.excused_until.lock();
         lab.coverage.count("operations");
         lab.coverage
             .add("operations that had to succeed", (!is_excused).into());

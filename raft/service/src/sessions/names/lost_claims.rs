@@ -44,12 +44,14 @@ impl Names {
             .node
             .read_meta(|view| history::copies_changed(view, tenant))
             .is_ok_and(|changed| map.records.copies_confirmed >= Some(changed));
-        // An operator's declaration does not wait for the end of the lease.
+        // An operator's declaration does not wait for the end of the lease. What a region that is given up still writes is lost anyway.
         lost.is_some_and(|lost| {
             (has_copies
                 || *binding.basis == BindingBasis::NewSession
                     && binding.open_until.plus(LOSS_TIMEOUT) > lost.since)
-                && (!lost.by_operator || lost.since.plus(LOSS_TIMEOUT) < self.node.clock.now())
+                && (!lost.by_operator
+                    || *lost.is_given_up
+                    || lost.since.plus(LOSS_TIMEOUT) < self.node.clock.now())
         }) && *binding.basis != BindingBasis::Confirmed
             && map
                 .regions

@@ -208,6 +208,16 @@ async fn records_move_under_load_after_an_upgrade_and_after_each_change_of_the_p
         };
         saved.extend(tokio::join!(users.set(TenantChange::Regions(regions)), work).1);
     }
+    // These groups have no sweeps, which would end the move of a session that the restart breaks off.
+    until("the sessions have left `ap`", async || {
+        users
+            .sessions_living_in(AP)
+            .await
+            .values()
+            .all(|count| *count == 0)
+            .then_some(())
+    })
+    .await;
     users.forget_names(AP).await;
     for (name, session) in &saved {
         assert_eq!(users.until_saved(AP, name).await, *session, "{name}");
