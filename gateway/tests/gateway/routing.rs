@@ -59,7 +59,10 @@ async fn the_admin_listener_serves_its_table_and_nothing_else() {
             .replace("{month}", "2026-01");
         let path = path.replace("{node}", "9").replace(['{', '}'], "");
         let subject = path.split('/').nth(3);
-        let needs_key = matches!(subject, Some("tenants" | "plans" | "audit" | "backup"));
+        let needs_key = matches!(
+            subject,
+            Some("tenants" | "plans" | "audit" | "backup" | "backups")
+        );
         let status = as_owner(route.method.clone(), &path).await.status;
         assert_eq!(status == 401, needs_key, "{route:?}");
         if needs_key {

@@ -76,8 +76,13 @@ async fn a_region_is_given_up_before_a_new_record_group_has_a_replica_elsewhere(
     fleet
         .until_run("tenant make new --plan payg --regions eu,us")
         .await;
-    // Time for a move of the records, which must wait for `us`.
-    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    until_done("the move waits for `us`", async || {
+        let log = fleet.cluster.log(0);
+        log.contains("records have not moved yet")
+            .then_some(())
+            .ok_or(log)
+    })
+    .await;
     fleet.kill(&[0]);
     fleet.start(&[1]).await;
     fleet.until_run("region failover eu").await;

@@ -30,6 +30,7 @@ use crate::node::permits::{release_if_far, release_when_slow};
 use crate::regions::access_log::AccessLog;
 use crate::regions::homes::{Homes, LookupState};
 use crate::regions::replication::Replication;
+use crate::regions::states::Regions;
 use crate::routing::deadline::time_left;
 use crate::routing::links::Links;
 use crate::routing::proposer::Proposer;
@@ -92,6 +93,7 @@ pub(crate) struct Writes {
     pub(super) homes: Arc<Homes>,
     replication: Arc<Replication>,
     proposer: Arc<Proposer>,
+    regions: Arc<Regions>,
     sizes: Arc<SessionSizes>,
     access_log: Arc<AccessLog>,
     pub(super) shard_writer: Arc<ShardWriter>,
@@ -109,6 +111,7 @@ impl Writes {
             homes: Arc::clone(&core.homes),
             replication: Arc::clone(&core.replication),
             proposer: Arc::clone(&core.proposer),
+            regions: Arc::clone(&core.regions),
             sizes: Arc::clone(&core.sizes),
             access_log: Arc::clone(&core.access_log),
             shard_writer: Arc::clone(shard_writer),
@@ -229,7 +232,11 @@ impl Writes {
             }
             // The session may have taken an earlier try, moved, and been deleted. Its birth region then remembers no
             // request, and says that there is no such session although the write was applied.
-            if uncertain && says_ended(&error, name) && self.node.has_other_regions() {
+            if uncertain
+                && says_ended(&error, name)
+                && self.node.has_other_regions()
+                && !Box::pin(self.has_left_no_trace(&request)).await
+            {
                 return Err(Failure::Unknown);
             }
             if uncertain && is_at_limit(&error) {
@@ -256,6 +263,16 @@ impl Writes {
             self.node.metrics.retries.increment(1);
             sleep(pause).await;
         }
+    }
+
+    /// Whether the session was to be born in a region that is removed, and no other region has even its tombstone.
+    async fn has_left_no_trace(&self, request: &WriteRequest) -> bool {
+        self.regions.is_gone(request.session.birth_region())
+            && self
+                .homes
+                .knows(SessionKey::new(request.tenant, request.session))
+                .await
+                == Ok(false)
     }
 
     /// Returns whether no try of a write was applied, and none will be.

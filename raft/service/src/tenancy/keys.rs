@@ -41,6 +41,8 @@ use crate::sessions::shard_writer::too_many_requests;
 
 /// How long the answer to a revocation waits for the directories to record it.
 const REVOKE_TIMEOUT: Duration = Duration::from_millis(1500);
+/// The same for a record group, whose elections take longer.
+const SPANNING_REVOKE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Before format 8, this many of a tenant's keys are reserved for keys that are not for a single session.
 const RESERVED_KEYS: usize = 100;
 
@@ -241,13 +243,14 @@ impl ApiKeys {
         let notified = self.router.notify_all(&*self.authenticator, &denial);
         let revoke = KeyCommand::Revoke { tenant, key };
         let logged = async {
-            let deadline = Instant::now() + REVOKE_TIMEOUT;
             if self.regions.uses_record_group(tenant)? {
-                self.change_and_spread(revoke, vec![key], deadline)
+                self.change_and_spread(revoke, vec![key], Instant::now() + SPANNING_REVOKE_TIMEOUT)
                     .await
                     .map(drop)
             } else {
-                self.change_key(revoke, deadline).await.map(drop)
+                self.change_key(revoke, Instant::now() + REVOKE_TIMEOUT)
+                    .await
+                    .map(drop)
             }
         };
         let (mut spread, logged) = tokio::join!(notified, logged);

@@ -13,6 +13,7 @@ mod names;
 mod scripts;
 mod users;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use model::tenant::service::Tenancy as _;
 use parking_lot::Mutex;
 use rand::Rng as _;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::invariants::Violation;
@@ -99,7 +100,16 @@ impl World {
         let (began, mut problem) = (Instant::now(), "no node runs".to_owned());
         while began.elapsed() < OPERATOR_TIMEOUT {
             if let Some((_, endpoint)) = self.lab.any_endpoint(&mut self.dice) {
-                match request(&endpoint).await {
+                let mut asked = pin!(endpoint.dead.run_until_cancelled(request(&endpoint)));
+                // The request may wait for a node whose start is due.
+                let end = loop {
+                    match timeout(super::CHECK_INTERVAL, &mut asked).await {
+                        Ok(end) => break end,
+                        Err(_waiting) => self.pass(Duration::from_millis(1)).await?,
+                    }
+                };
+                let Some(end) = end else { continue };
+                match end {
                     Ok(answer) => {
                         self.trace_fault(format!("operator: {what}"));
                         return Ok(answer);

@@ -259,6 +259,9 @@ impl World {
         is_done: fn(&MetaState, RegionId) -> bool,
     ) -> Result<(), Violation> {
         self.until_solved("a region joins or leaves", PHASES_TIMEOUT, |world| {
+            if world.maps().next().is_none() {
+                return Some("no node runs".to_owned());
+            }
             let behind = world.maps().find(|map| !is_done(map, region))?;
             Some(format!(
                 "region {} is {:?}",

@@ -185,11 +185,11 @@ async fn the_other_regions_fill_a_cap_while_the_first_is_lost_and_do_not_pass_it
 
 #[tokio::test(start_paused = true)]
 async fn a_create_above_the_cap_is_refused_although_an_answer_was_lost() {
-    for millis in (0..200).step_by(20) {
+    for millis in (1..200).step_by(20) {
         let users = Clients::capped(0).await;
         let request = users.request(users.id(AP, None).await, WriteOp::Create(Blob::default()));
         let restart = async {
-            sleep(Duration::from_millis(millis)).await;
+            until_passed(Duration::from_millis(millis)).await;
             users.regions.kill(AP);
             users.regions.start(AP).await;
         };
