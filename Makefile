@@ -154,6 +154,7 @@ bench-peers: ## Measure ours beside etcd, NATS, Redis, PostgreSQL and nginx, in 
 	@.ci/build release --bin bench-peers $(if $(QUICK),--bin pspd)
 	@$(if $(QUICK),,deploy/build)
 	target/release/bench-peers $(if $(QUICK),--quick,--pspd target/guided/pspd) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(ONLY),--only $(ONLY))
+	$(if $(QUICK)$(ONLY),,target/release/bench-peers --pspd target/guided/pspd --folder .run/peers/alone --only psp-leaders --cases users --cases users-open --logins 100000)
 
 docs: ## Build the documentation of the code
 	@.ci/setup build

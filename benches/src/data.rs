@@ -45,13 +45,7 @@ impl std::str::FromStr for Text {
 /// Generates document `number` of a set, as the body of a write. It has `bytes` bytes, but at least [`SMALLEST`].
 #[must_use]
 pub fn state(seed: u64, number: u64, bytes: usize, text: Text) -> Bytes {
-    let mixed = seed ^ number.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    let bytes = bytes.max(SMALLEST);
-    let mut generator = Generator {
-        rng: ChaCha8Rng::seed_from_u64(mixed),
-        out: String::with_capacity(bytes + 64),
-        bytes,
-    };
+    let mut generator = Generator::new(seed, number, bytes);
     match text {
         Text::Real => generator.real(),
         Text::Random => generator.random(),
@@ -59,7 +53,20 @@ pub fn state(seed: u64, number: u64, bytes: usize, text: Text) -> Bytes {
     Bytes::from(generator.out)
 }
 
+/// Generates a login in Playwright's form. It begins with `head`, which ends within its list of cookies.
+pub(crate) fn login(seed: u64, number: u64, bytes: usize, head: &str) -> String {
+    let mut generator = Generator {
+        is_playwright: true,
+        ..Generator::new(seed, number, bytes)
+    };
+    generator.out.push_str(head);
+    generator.after_head();
+    generator.out
+}
+
 struct Generator {
+    /// A browser gives each cookie and origin once, and databases only on request.
+    is_playwright: bool,
     rng: ChaCha8Rng,
     out: String,
     bytes: usize,
@@ -157,8 +164,27 @@ const WORDS: [&str; 40] = [
 ];
 
 impl Generator {
+    fn new(seed: u64, number: u64, bytes: usize) -> Self {
+        let mixed = seed ^ number.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let bytes = bytes.max(SMALLEST);
+        Self {
+            is_playwright: false,
+            rng: ChaCha8Rng::seed_from_u64(mixed),
+            out: String::with_capacity(bytes + 64),
+            bytes,
+        }
+    }
+
+    const fn key(&self) -> &'static str {
+        if self.is_playwright { "name" } else { "key" }
+    }
+
     fn real(&mut self) {
         self.out.push_str("{\"cookies\":[");
+        self.after_head();
+    }
+
+    fn after_head(&mut self) {
         // About a third of a document is cookies. A browser has no more than some dozens for the sites of one login.
         let (most, until) = (60, self.bytes / 3);
         for place in 0..most {
@@ -166,18 +192,23 @@ impl Generator {
                 break;
             }
             self.comma();
-            self.cookie();
+            self.cookie(place);
         }
         self.out.push(']');
-        if self.bytes >= WITH_DATABASE {
+        if self.bytes >= WITH_DATABASE && !self.is_playwright {
             self.database();
         }
         self.out.push_str(",\"origins\":[");
         let mut site = self.rng.random_range(0..SITES.len());
         self.origin(site);
         let mut entries = 0;
+        let each = if self.is_playwright {
+            (self.bytes / 2000).max(24)
+        } else {
+            24
+        };
         while self.left() > LAST + 1500 {
-            if entries == 24 {
+            if entries == each {
                 self.out.push_str("]},");
                 site += 1;
                 entries = 0;
@@ -255,8 +286,11 @@ impl Generator {
         self.letters(342);
     }
 
-    fn cookie(&mut self) {
-        let name = self.pick(&COOKIES);
+    fn cookie(&mut self, place: usize) {
+        let mut name = self.pick(&COOKIES).to_owned();
+        if self.is_playwright {
+            name.push_str(&place.to_string());
+        }
         self.add(format_args!("{{\"name\":\"{name}\",\"value\":\""));
         match self.rng.random_range(0..10) {
             0..3 => {
@@ -287,8 +321,8 @@ impl Generator {
 
     /// Adds an entry of local storage, of at most 1,500 bytes.
     fn entry(&mut self, number: usize) {
-        let name = self.pick(&KEYS);
-        self.add(format_args!("{{\"key\":\"{name}:{number}\",\"value\":\""));
+        let (key, name) = (self.key(), self.pick(&KEYS));
+        self.add(format_args!("{{\"{key}\":\"{name}:{number}\",\"value\":\""));
         match self.rng.random_range(0..8) {
             0 => self.uuid(),
             1 => {
@@ -343,7 +377,7 @@ impl Generator {
     fn last(&mut self, text: Text) {
         const END: &str = "\"}]}]}";
         self.comma();
-        self.out.push_str("{\"key\":\"last\",\"value\":\"");
+        self.add(format_args!("{{\"{}\":\"last\",\"value\":\"", self.key()));
         let end = self.bytes.saturating_sub(END.len());
         while self.out.len() < end {
             match text {

@@ -4,7 +4,8 @@
 //! | file | content |
 //! |---|---|
 //! | `data.rs` | generates documents like those of real browsers |
-//! | `load.rs` | the load generator: closed and open loads, latencies |
+//! | `logins.rs` | the work that users send |
+//! | `load/` | the load generator: closed and open loads, latencies |
 //! | `store/` | a client for each system, in its own protocol |
 //! | `peers/` | starts each system on this machine |
 //! | `comparison/` | compares the systems under the same loads; ratios and their targets |
@@ -25,6 +26,7 @@ pub mod data;
 pub mod dev_region;
 pub mod growth;
 pub mod load;
+pub mod logins;
 pub mod peers;
 pub mod procs;
 pub mod store;

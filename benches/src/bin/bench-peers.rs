@@ -35,10 +35,11 @@ struct Args {
     /// Warm-up time before each load, in seconds.
     #[arg(long, default_value_t = 3.0)]
     warm_up: f64,
-    /// Compare with these systems only: psp-leaders, etcd, nats, redis, postgres, nginx, reference.
+    /// Compare with these systems only: psp-leaders, psp-no-skip, etcd, nats, redis, valkey, postgres, nginx, reference.
     #[arg(long, value_delimiter = ',')]
     only: Vec<System>,
-    /// Run these loads only: writes-c1, writes-c16, writes-c64, reads-c64, local-c64, writes-c64-64k, kill.
+    /// Run these loads only: users, users-open, loads-64k, saves-64k,
+    /// writes-c1, writes-c16, writes-c64, reads-c64, local-c64, writes-c64-64k, kill.
     #[arg(long, value_delimiter = ',', value_parser = parse_load)]
     cases: Vec<Case>,
     /// Run one round of short loads, to test the setup. The results are not meaningful.
@@ -50,6 +51,9 @@ struct Args {
     /// Number of keys.
     #[arg(long, default_value_t = 1000)]
     keys: usize,
+    /// Number of logins in users' work.
+    #[arg(long, default_value_t = 20_000)]
+    logins: usize,
     /// Path of the `pspd` program.
     #[arg(long, default_value = "target/release/pspd")]
     pspd: PathBuf,
@@ -90,6 +94,7 @@ impl Args {
             time: seconds(time, "seconds")?,
             warm_up: seconds(warm_up, "warm-up")?,
             keys: self.keys.max(1),
+            logins: if self.quick { self.keys } else { self.logins }.max(1),
             repeats: if self.quick { 0 } else { self.repeats },
             cases,
         })
@@ -179,7 +184,7 @@ async fn run_rounds(args: &Args) -> Result<u32, String> {
         systems.rotate_left(1);
     }
     print!("{}", table::medians(&results));
-    for ours in [System::Psp, System::PspAtLeaders] {
+    for ours in [System::PspAtLeaders, System::Psp, System::PspNoSkip] {
         if systems.contains(&ours) {
             print!("{}", table::ratios(&results, ours));
         }
@@ -200,11 +205,19 @@ async fn run_turn(
     match system {
         System::Psp => run_system::<psp::Psp>(paths, system, plan, round, on_result).await,
         System::PspAtLeaders => {
-            run_system::<psp::PspAtLeaders>(paths, system, plan, round, on_result).await
+            run_system::<psp::PspAtLeaders<true>>(paths, system, plan, round, on_result).await
+        }
+        System::PspNoSkip => {
+            run_system::<psp::PspAtLeaders<false>>(paths, system, plan, round, on_result).await
+        }
+        System::Valkey => {
+            run_system::<redis::Redis<true>>(paths, system, plan, round, on_result).await
         }
         System::Etcd => run_system::<etcd::Etcd>(paths, system, plan, round, on_result).await,
         System::Nats => run_system::<nats::Nats>(paths, system, plan, round, on_result).await,
-        System::Redis => run_system::<redis::Redis>(paths, system, plan, round, on_result).await,
+        System::Redis => {
+            run_system::<redis::Redis<false>>(paths, system, plan, round, on_result).await
+        }
         System::Postgres => {
             run_system::<postgres::Postgres>(paths, system, plan, round, on_result).await
         }

@@ -12,13 +12,15 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::rc::Rc;
 use std::time::Duration;
 
 use benches::data::Text;
 use benches::dev_region::{DevRegion, Node};
 use benches::load::{self, Load, LoadResult, Pace};
-use benches::store::Consistency;
+use benches::logins::{Logins, Mix};
 use benches::store::psp::{Protocol, Psp};
+use benches::store::{Consistency, Store as _};
 use clap::Parser;
 
 /// Runs a load on a running region, and prints the results.
@@ -53,6 +55,9 @@ struct Args {
     /// Session size in bytes.
     #[arg(long, default_value_t = 4096)]
     bytes: usize,
+    /// Use logins by name, in Playwright's form: `users` for mixed sizes and saves, `even` for saves that change three cookies.
+    #[arg(long, value_parser = ["users", "even"], conflicts_with = "local")]
+    logins: Option<String>,
     /// Kind of text in the sessions: real or random.
     #[arg(long, default_value = "real")]
     text: Text,
@@ -121,6 +126,14 @@ impl Args {
             keys: self.keys,
             bytes: self.bytes,
             text: self.text,
+            logins: self.logins.as_ref().map(|name| {
+                let mix = if name == "users" {
+                    Mix::Users
+                } else {
+                    Mix::Even(self.bytes)
+                };
+                Rc::new(Logins::new(mix, self.keys, self.seed))
+            }),
             warm_up: seconds(self.warm_up, "warm-up")?,
             time: seconds(self.seconds, "seconds")?,
             seed: self.seed,
@@ -166,7 +179,10 @@ fn run(args: &Args) -> Result<bool, String> {
     };
     let shared = (args.http2.unwrap_or(1), limit);
     let store = Psp::new(region.nodes, &region.key, protocol, shared.0, shared.1)?;
-    let store = store.following_leaders(args.follow_leaders);
+    let mut store = store.following_leaders(args.follow_leaders);
+    if load.logins.is_some() {
+        store.use_logins();
+    }
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

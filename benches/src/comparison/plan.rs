@@ -7,6 +7,7 @@ use serde::{Serialize, Serializer};
 
 use crate::data::Text;
 use crate::load::{Load, Pace};
+use crate::logins::Mix;
 use crate::store::Consistency;
 
 /// The measured systems.
@@ -16,12 +17,16 @@ pub enum System {
     Psp,
     /// PSP Edge, with clients that follow it.
     PspAtLeaders,
+    /// The same, without `Prefer: skip-unchanged` in the saves of logins.
+    PspNoSkip,
     /// etcd.
     Etcd,
     /// NATS JetStream.
     Nats,
     /// Redis.
     Redis,
+    /// Valkey.
+    Valkey,
     /// PostgreSQL.
     Postgres,
     /// nginx.
@@ -31,12 +36,14 @@ pub enum System {
 }
 
 /// All systems, PSP Edge first.
-pub const SYSTEMS: [System; 8] = [
+pub const SYSTEMS: [System; 10] = [
     System::Psp,
     System::PspAtLeaders,
+    System::PspNoSkip,
     System::Etcd,
     System::Nats,
     System::Redis,
+    System::Valkey,
     System::Postgres,
     System::Nginx,
     System::Reference,
@@ -49,6 +56,8 @@ impl System {
         match self {
             Self::Psp => "psp",
             Self::PspAtLeaders => "psp-leaders",
+            Self::PspNoSkip => "psp-no-skip",
+            Self::Valkey => "valkey",
             Self::Etcd => "etcd",
             Self::Nats => "nats",
             Self::Redis => "redis",
@@ -64,11 +73,14 @@ impl System {
         match self {
             Self::Psp | Self::PspAtLeaders | Self::Etcd | Self::Nats => true,
             // These setups have no automatic failover.
-            Self::Redis | Self::Postgres => case.rate.is_none(),
+            Self::Redis | Self::Valkey | Self::Postgres => !case.kills(),
+            Self::PspNoSkip => case.mix == Some(Mix::Users),
             // It only serves files.
-            Self::Nginx => case.name == "reads-c64",
+            Self::Nginx => matches!(case.name, "reads-c64" | "loads-64k"),
             // It has only one node.
-            Self::Reference => case.rate.is_none() && case.fresh == Consistency::Linearizable,
+            Self::Reference => {
+                case.rate.is_none() && case.mix.is_none() && case.fresh == Consistency::Linearizable
+            }
         }
     }
 }
@@ -96,19 +108,29 @@ pub struct Case {
     pub name: &'static str,
     /// Number of clients.
     pub clients: usize,
-    /// Whether all requests are reads. Otherwise all are writes.
-    pub reads: bool,
+    /// Number of reads in 1,000 requests.
+    pub reads: u32,
+    /// Set if the values are logins.
+    pub mix: Option<Mix>,
     /// The consistency of reads.
     pub fresh: Consistency,
     /// Size of a value in bytes.
     pub bytes: usize,
-    /// Requests per second of an open load, during which the leader is killed. `None` is a closed load.
+    /// Requests per second of an open load. `None` is a closed load.
     pub rate: Option<f64>,
+}
+
+impl Case {
+    /// Whether the leader is killed during the load.
+    #[must_use]
+    pub const fn kills(&self) -> bool {
+        self.rate.is_some() && self.mix.is_none()
+    }
 }
 
 const KIB: usize = 1024;
 
-const fn case(name: &'static str, clients: usize, reads: bool, bytes: usize) -> Case {
+const fn case(name: &'static str, clients: usize, reads: u32, bytes: usize) -> Case {
     Case {
         name,
         clients,
@@ -116,24 +138,42 @@ const fn case(name: &'static str, clients: usize, reads: bool, bytes: usize) -> 
         fresh: Consistency::Linearizable,
         bytes,
         rate: None,
+        mix: None,
     }
 }
 
 /// All loads, in the order in which they run. The order matters: memory is measured after all loads of 4 KiB, and after
 /// the loss of a node the cluster gets no further load.
-pub const CASES: [Case; 7] = [
-    case("writes-c1", 1, false, 4 * KIB),
-    case("writes-c16", 16, false, 4 * KIB),
-    case("writes-c64", 64, false, 4 * KIB),
-    case("reads-c64", 64, true, 4 * KIB),
+pub const CASES: [Case; 11] = [
+    Case {
+        mix: Some(Mix::Users),
+        ..case("users", 64, 900, 0)
+    },
+    Case {
+        mix: Some(Mix::Users),
+        rate: Some(1000.0),
+        ..case("users-open", 64, 900, 0)
+    },
+    Case {
+        mix: Some(Mix::Even(64 * KIB)),
+        ..case("loads-64k", 64, 1000, 0)
+    },
+    Case {
+        mix: Some(Mix::Even(64 * KIB)),
+        ..case("saves-64k", 64, 0, 0)
+    },
+    case("writes-c1", 1, 0, 4 * KIB),
+    case("writes-c16", 16, 0, 4 * KIB),
+    case("writes-c64", 64, 0, 4 * KIB),
+    case("reads-c64", 64, 1000, 4 * KIB),
     Case {
         fresh: Consistency::Local,
-        ..case("local-c64", 64, true, 4 * KIB)
+        ..case("local-c64", 64, 1000, 4 * KIB)
     },
-    case("writes-c64-64k", 64, false, 64 * KIB),
+    case("writes-c64-64k", 64, 0, 64 * KIB),
     Case {
         rate: Some(400.0),
-        ..case("kill", 8, false, 4 * KIB)
+        ..case("kill", 8, 0, 4 * KIB)
     },
 ];
 
@@ -146,6 +186,8 @@ pub struct Plan {
     pub warm_up: Duration,
     /// Number of keys.
     pub keys: usize,
+    /// Number of logins in users' work.
+    pub logins: usize,
     /// How often a load is repeated if other programs used more than a tenth of a processor.
     pub repeats: u32,
     /// The loads to run.
@@ -159,16 +201,19 @@ impl Plan {
         Load {
             clients: case.clients,
             pace: case.rate.map_or(Pace::Closed, Pace::Open),
-            reads: if case.reads { 1000 } else { 0 },
+            reads: case.reads,
             consistency: case.fresh,
-            keys: self.keys,
+            keys: match case.mix {
+                None => self.keys,
+                Some(Mix::Users) => self.logins,
+                Some(Mix::Even(_)) => self.keys.div_ceil(10),
+            },
             bytes: case.bytes,
             text: Text::Real,
+            logins: None,
             warm_up: self.warm_up,
             // Some systems need seconds to elect a new leader.
-            time: self
-                .time
-                .mul_f64(if case.rate.is_some() { 1.5 } else { 1.0 }),
+            time: self.time.mul_f64(if case.kills() { 1.5 } else { 1.0 }),
             seed: u64::from(round),
         }
     }
@@ -176,7 +221,7 @@ impl Plan {
     /// Returns the time after which a request has failed.
     #[must_use]
     pub const fn limit(case: &Case) -> Duration {
-        Duration::from_secs(if case.rate.is_some() { 1 } else { 10 })
+        Duration::from_secs(if case.kills() { 1 } else { 10 })
     }
 }
 

@@ -27,6 +27,8 @@ pub struct Measured {
     pub cpu: f64,
     /// Memory of a node at the end, in MiB.
     pub memory: f64,
+    /// Disk of a node at the end, with its log, in MiB.
+    pub disk: u64,
     /// The longest time in which one client had no successful write, in milliseconds.
     pub gap: f64,
     /// The longest time in which no client had a successful write, in milliseconds.
@@ -50,11 +52,8 @@ impl Measured {
         nodes: usize,
         others: f64,
     ) -> Self {
-        let counts = if case.reads {
-            &outcome.reads
-        } else {
-            &outcome.writes
-        };
+        let mut counts = outcome.reads.clone();
+        counts.add(&outcome.writes);
         let nodes = u32::try_from(nodes.max(1)).unwrap_or(u32::MAX);
         let mib = u32::try_from(outcome.usage.memory >> 20).unwrap_or(u32::MAX);
         Self {
@@ -65,12 +64,13 @@ impl Measured {
             p50: counts.millis(0.5),
             p99: counts.millis(0.99),
             // The processor time of the killed node is unknown.
-            cpu: if case.rate.is_some() {
+            cpu: if case.kills() {
                 0.0
             } else {
                 outcome.cpu_per_thousand()
             },
             memory: f64::from(mib) / f64::from(nodes),
+            disk: 0,
             gap: outcome.longest_client_gap.as_secs_f64() * 1000.0,
             gap_of_all: outcome.longest_gap.as_secs_f64() * 1000.0,
             failed: counts.failed,
@@ -191,12 +191,18 @@ impl Compared {
     }
 }
 
+const USERS: Compared = Metric::PerSecond.in_case("users", "requests/s of users' work");
 const WRITES: Compared = Metric::PerSecond.in_case("writes-c64", "writes/s, 64 clients");
 
 /// All targets.
-pub const TARGETS: [Target; 13] = [
-    WRITES.with(System::Etcd, 1.7, 3.0),
-    WRITES.with(System::Nats, 1.0, 1.5),
+pub const TARGETS: [Target; 16] = [
+    USERS.with(System::Etcd, 1.5, 3.0),
+    USERS.with(System::Nats, 1.2, 2.0),
+    Metric::PerSecond
+        .in_case("loads-64k", "repeated loads/s of 64 KiB")
+        .with(System::Nginx, 0.5, 1.0),
+    WRITES.with(System::Etcd, 1.4, 2.5),
+    WRITES.with(System::Nats, 0.75, 1.2),
     WRITES.with(System::Redis, 0.75, 1.2),
     WRITES.with(System::Reference, 4.0, 7.0),
     Metric::PerSecond
@@ -268,6 +274,11 @@ pub fn medians(results: &[Measured]) -> String {
                     format!("{:.2}", middle(&|measured| measured.p99)),
                     some(middle(&|measured| measured.cpu), 3),
                     format!("{:.0}", middle(&|measured| measured.memory)),
+                    all.iter()
+                        .map(|measured| measured.disk)
+                        .max()
+                        .unwrap_or(0)
+                        .to_string(),
                     some(middle(&|measured| measured.gap), 0),
                     format!("{failed}"),
                     format!("{:.2}", middle(&|measured| measured.others)),
@@ -275,9 +286,9 @@ pub fn medians(results: &[Measured]) -> String {
             );
         }
         if !rows.is_empty() {
-            let head = "requests/s | p50 ms | p99 ms | CPU s per 1,000 | MiB of a node | gap ms | failed | others' CPU |";
+            let head = "requests/s | p50 ms | p99 ms | CPU s per 1,000 | MiB of a node | most MiB on its disk | gap ms | failed | others' CPU |";
             out.push_str(&format!("\n| {} | {head}\n", case.name));
-            out.push_str("|---|---|---|---|---|---|---|---|---|\n");
+            out.push_str("|---|---|---|---|---|---|---|---|---|---|\n");
             out.push_str(&rows);
         }
     }
@@ -380,7 +391,9 @@ mod tests {
         assert!(!ratios(&results, System::PspAtLeaders).contains("etcd"));
         let table = ratios(&results, System::Psp);
         assert!(
-            table.contains("| writes/s, 64 clients | etcd | 2.00 | 1.00 to 2.00 | 1.7 | 3 | met |"),
+            table.contains(
+                "| writes/s, 64 clients | etcd | 2.00 | 1.00 to 2.00 | 1.4 | 2.5 | met |"
+            ),
             "{table}"
         );
         assert!(

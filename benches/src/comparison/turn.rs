@@ -1,7 +1,9 @@
 //! Runs one system: starts it alone, runs each load, kills its leader in the last one, stops it, and removes its data.
 //! After an error, its data and logs stay until the system starts again.
 
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -9,8 +11,10 @@ use tokio::time::sleep;
 
 use super::{Case, Measured, Plan, System};
 use crate::load::{self, Load, LoadResult};
+use crate::logins::Logins;
 use crate::peers::{BenchPaths, Peer, signal};
 use crate::procs;
+use crate::store::Store as _;
 
 /// Processor use of other programs from which on a load is repeated, in processors.
 const MAX_OTHERS: f64 = 0.1;
@@ -28,13 +32,42 @@ pub async fn run_system<P: Peer>(
     round: u32,
     each: &mut dyn FnMut(Measured),
 ) -> Result<(), String> {
-    let peer = P::start(place).await?;
-    let done = loads(&peer, system, plan, round, each).await;
-    peer.stop().await;
-    if done.is_ok() {
-        clean(place.folder.join(system.name())).await?;
+    // Each kind of values gets an empty system, so that memory and disk show only its own.
+    for cases in plan.cases.chunk_by(|one, other| one.mix == other.mix) {
+        if cases.iter().any(|case| system.supports(case)) {
+            let (peer, folder) = (P::start(place).await?, place.folder.join(system.name()));
+            let (plan, nodes) = (
+                Plan {
+                    cases: cases.to_vec(),
+                    ..plan.clone()
+                },
+                peer.nodes().len().max(1) as u64,
+            );
+            let mut with_disk = |measured| {
+                each(Measured {
+                    disk: (disk_bytes(&folder) >> 20) / nodes,
+                    ..measured
+                });
+            };
+            let done = loads(&peer, system, &plan, round, &mut with_disk).await;
+            peer.stop().await;
+            done?;
+            clean(folder).await?;
+        }
     }
-    done
+    Ok(())
+}
+
+/// The room that a folder takes. A file with several links counts once.
+fn disk_bytes(folder: &Path) -> u64 {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    entries
+        .map(|entry| match entry.metadata() {
+            Ok(found) if found.is_dir() => disk_bytes(&entry.path()),
+            Ok(found) => found.blocks() * 512 / found.nlink().max(1),
+            Err(_removed) => 0,
+        })
+        .sum()
 }
 
 /// Removes the data of a system, and syncs the disk. Otherwise the remaining writes would slow the next system down.
@@ -55,17 +88,24 @@ async fn loads<P: Peer>(
     each: &mut dyn FnMut(Measured),
 ) -> Result<(), String> {
     let mut clients: Option<(P::Store, Duration)> = None;
-    let mut filled = None;
+    let (mut filled, mut logins) = (None, None);
     for case in plan.cases.iter().filter(|case| system.supports(case)) {
         let limit = Plan::limit(case);
-        let store = match clients.take().filter(|(_, known)| *known == limit) {
+        let mut store = match clients.take().filter(|(_, known)| *known == limit) {
             Some((store, _)) => store,
             None => {
                 filled = None;
                 peer.store(limit).await?
             }
         };
-        let load = plan.load(case, round);
+        let mut load = plan.load(case, round);
+        if let Some(mix) = case.mix {
+            store.use_logins();
+            load.logins =
+                Some(Rc::clone(logins.get_or_insert_with(|| {
+                    Rc::new(Logins::new(mix, load.keys, load.seed))
+                })));
+        }
         if filled != Some(case.bytes) {
             load::fill(&store, &load, 0..load.keys).await?;
             filled = Some(case.bytes);
@@ -74,8 +114,7 @@ async fn loads<P: Peer>(
         let measured = loop {
             let (outcome, others) = once(peer, &store, case, &load).await?;
             tries += 1;
-            let killed = case.rate.is_some();
-            if killed || others <= MAX_OTHERS || tries > plan.repeats {
+            if case.kills() || others <= MAX_OTHERS || tries > plan.repeats {
                 break Measured::new(system, case, round, &outcome, peer.nodes().len(), others);
             }
         };
@@ -92,9 +131,10 @@ async fn once<P: Peer>(
     case: &Case,
     load: &Load,
 ) -> Result<(LoadResult, f64), String> {
-    let victim = match case.rate {
-        Some(_) => Some(peer.leader().await?),
-        None => None,
+    let victim = if case.kills() {
+        Some(peer.leader().await?)
+    } else {
+        None
     };
     let nodes = peer.nodes();
     let beside = async {

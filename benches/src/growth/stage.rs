@@ -186,6 +186,7 @@ fn load_of(keys: usize, reads: u32, loads: Loads) -> Load {
         keys,
         bytes: loads.bytes,
         text: Text::Real,
+        logins: None,
         warm_up: loads.warm_up,
         time: loads.time,
         seed: 1,

@@ -1,4 +1,4 @@
-//! Starts etcd: three members with default settings, which sync each write on a majority.
+//! Starts etcd: three members with default settings, which sync each write on a majority. They drop old history.
 
 use std::process::Command;
 use std::time::Duration;
@@ -61,7 +61,12 @@ impl Peer for Etcd {
                     "--initial-cluster-state",
                     "new",
                 ])
-                .args(["--log-level", "warn", QUOTA]);
+                .args([
+                    "--log-level",
+                    "warn",
+                    QUOTA,
+                    "--auto-compaction-retention=10s",
+                ]);
             let log = folder.join(format!("m{node}.log"));
             servers.push(Server::start(&mut command, &log)?);
         }

@@ -99,17 +99,31 @@ impl Peer for Psp {
 
 /// A running region of PSP Edge whose clients follow the header `PSP-Leader`.
 #[derive(Debug)]
-pub struct PspAtLeaders(Psp);
+pub struct PspAtLeaders<const SKIPS_UNCHANGED: bool>(Psp);
 
-impl Peer for PspAtLeaders {
+impl<const SKIPS_UNCHANGED: bool> Peer for PspAtLeaders<SKIPS_UNCHANGED> {
     type Store = Store;
 
     async fn start(paths: &BenchPaths) -> Result<Self, String> {
-        Psp::start_in(paths, "psp-leaders").await.map(Self)
+        Psp::start_in(
+            paths,
+            if SKIPS_UNCHANGED {
+                "psp-leaders"
+            } else {
+                "psp-no-skip"
+            },
+        )
+        .await
+        .map(Self)
     }
 
     async fn store(&self, limit: Duration) -> Result<Store, String> {
-        Ok(self.0.store(limit).await?.following_leaders(true))
+        let store = self.0.store(limit).await?.following_leaders(true);
+        Ok(if SKIPS_UNCHANGED {
+            store
+        } else {
+            store.storing_unchanged()
+        })
     }
 
     fn nodes(&self) -> Vec<u32> {

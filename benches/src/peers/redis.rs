@@ -1,4 +1,4 @@
-//! Starts Redis: a primary and two replicas, with an append-only file that is synced for each write. There are no
+//! Starts Redis or Valkey: a primary and two replicas, with an append-only file that is synced for each write. There are no
 //! snapshots besides, which is an advantage for Redis.
 
 use std::process::Command;
@@ -9,22 +9,27 @@ use crate::store::redis::Redis as Store;
 
 /// Running servers.
 #[derive(Debug)]
-pub struct Redis {
+pub struct Redis<const IS_VALKEY: bool> {
     ports: Vec<u16>,
     servers: Vec<Server>,
 }
 
-impl Peer for Redis {
+impl<const IS_VALKEY: bool> Peer for Redis<IS_VALKEY> {
     type Store = Store;
 
     async fn start(place: &BenchPaths) -> Result<Self, String> {
-        let folder = place.create_empty_folder("redis")?;
+        let (name, program) = if IS_VALKEY {
+            ("valkey", place.bin.join("valkey-server"))
+        } else {
+            ("redis", "/usr/bin/redis-server".into())
+        };
+        let folder = place.create_empty_folder(name)?;
         let (mut ports, mut servers) = (Vec::new(), Vec::new());
         for node in 0..NODES {
             let port = place.port(500 + node)?;
             let data = folder.join(format!("r{node}"));
             std::fs::create_dir(&data).map_err(|error| error.to_string())?;
-            let mut command = Command::new("/usr/bin/redis-server");
+            let mut command = Command::new(&program);
             command
                 .args(["--port", &port.to_string(), "--bind", "127.0.0.1"])
                 .args(["--appendonly", "yes", "--appendfsync", "always"])
@@ -53,7 +58,9 @@ impl Peer for Redis {
 
     async fn store(&self, limit: Duration) -> Result<Store, String> {
         let nodes: Vec<_> = self.ports.iter().map(|port| local(*port)).collect();
-        Ok(Store::new(&nodes, limit))
+        let mut store = Store::new(&nodes, limit);
+        store.waits_for_disks = IS_VALKEY;
+        Ok(store)
     }
 
     fn nodes(&self) -> Vec<u32> {

@@ -157,7 +157,7 @@ impl Connection for EtcdConnection {
 }
 
 fn name(key: usize) -> String {
-    format!("session:{key}")
+    format!("session-{key}")
 }
 
 /// Sends a message, and returns the answer without its gRPC prefix.

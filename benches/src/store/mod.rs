@@ -9,6 +9,7 @@
 //! | `etcd.rs` | etcd | synced on a majority |
 //! | `nats.rs` | a key-value bucket of NATS JetStream | synced on a majority, with `sync_interval: always` |
 //! | `redis.rs` | Redis and `WAIT 1` | synced on the primary, received by a replica |
+//! | | Valkey and `WAITAOF 1 1` | synced on the primary and on a replica |
 //! | `postgres.rs` | PostgreSQL | synced on the primary and on a standby |
 //! | `plain.rs` | plain HTTP: nginx with files, a stand-in for the PSP reference server | none |
 //! | `wire.rs` | helpers for connections | |
@@ -38,6 +39,9 @@ pub enum Consistency {
 pub trait Store {
     /// A client's connection.
     type Connection: Connection + 'static;
+
+    /// Tells the clients that the values are [logins](crate::logins). Most stores treat all values alike.
+    fn use_logins(&mut self) {}
 
     /// Connects a client. Clients are numbered from 0. The number decides which node a client uses.
     ///

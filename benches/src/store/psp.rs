@@ -50,6 +50,10 @@ pub struct Psp {
     protocol: Protocol,
     limit: Duration,
     follows_leaders: bool,
+    /// Whether sessions go by name, in Playwright's form, with full answers.
+    uses_logins: bool,
+    /// The `Prefer` of a login's save.
+    preference: Option<HeaderValue>,
     /// The sessions, by key.
     sessions: Rc<RefCell<Vec<Option<Session>>>>,
     shared: Rc<RefCell<Vec<Option<Shared>>>>,
@@ -81,6 +85,8 @@ impl Psp {
             protocol,
             limit,
             follows_leaders: false,
+            uses_logins: false,
+            preference: Some(HeaderValue::from_static("skip-unchanged")),
             sessions: Rc::default(),
             shared: Rc::new(RefCell::new(slots)),
         })
@@ -110,6 +116,15 @@ impl Psp {
     pub const fn following_leaders(mut self, follows: bool) -> Self {
         self.follows_leaders = follows;
         self
+    }
+
+    /// Makes the clients save logins without `Prefer: skip-unchanged`.
+    #[must_use]
+    pub fn storing_unchanged(self) -> Self {
+        Self {
+            preference: None,
+            ..self
+        }
     }
 
     /// The leader of a session, from the answer to a write that was sent to `asked`.
@@ -185,6 +200,10 @@ impl Psp {
 
 impl Store for Psp {
     type Connection = PspConnection;
+
+    fn use_logins(&mut self) {
+        self.uses_logins = true;
+    }
 
     async fn connect(&self, client: usize) -> Result<PspConnection, String> {
         let node = client % self.nodes.len();
@@ -264,7 +283,11 @@ impl PspConnection {
         if writes {
             const JSON: HeaderValue = HeaderValue::from_static("application/json");
             headers.insert(header::CONTENT_TYPE, JSON);
-            headers.insert("prefer", HeaderValue::from_static("return=minimal"));
+            if !self.store.uses_logins {
+                headers.insert("prefer", HeaderValue::from_static("return=minimal"));
+            } else if let Some(preference) = &self.store.preference {
+                headers.insert("prefer", preference.clone());
+            }
         }
         let response = match sender {
             Sender::Http1(sender) => {
@@ -286,13 +309,21 @@ impl PspConnection {
 
 impl Connection for PspConnection {
     async fn fill(&mut self, key: usize, body: Bytes) -> Result<(), String> {
-        let sessions = self.store.uri(SESSIONS)?;
-        let (headers, _) = self.ask(self.node, Method::POST, &sessions, body).await?;
-        let place = headers.get(header::LOCATION);
-        let place = place.and_then(|place| place.to_str().ok());
-        let path = self
-            .store
-            .uri(place.ok_or("the response to the creation has no Location")?)?;
+        let (headers, path) = if self.store.uses_logins {
+            let path = self
+                .store
+                .uri(&format!("{SESSIONS}/@session-{key}?format=playwright"))?;
+            (self.ask(self.node, Method::PUT, &path, body).await?.0, path)
+        } else {
+            let sessions = self.store.uri(SESSIONS)?;
+            let (headers, _) = self.ask(self.node, Method::POST, &sessions, body).await?;
+            let place = headers.get(header::LOCATION);
+            let place = place.and_then(|place| place.to_str().ok());
+            let path = self
+                .store
+                .uri(place.ok_or("the response to the creation has no Location")?)?;
+            (headers, path)
+        };
         let leader = self.store.leader_in(&headers, self.node);
         let mut sessions = self.store.sessions.borrow_mut();
         if sessions.len() <= key {

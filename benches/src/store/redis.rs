@@ -1,7 +1,8 @@
 //! A client of Redis, over its text protocol (RESP 2). Each client has its own connection.
 //!
 //! A write is `SET` and `WAIT 1 0` in one packet. It succeeds when a replica has received it. With `appendfsync
-//! always`, the primary has synced it then. The replica may not have, so a failover can lose it.
+//! always`, the primary has synced it then. The replica may not have, so a failover can lose it. With Valkey,
+//! `WAITAOF 1 1 0` waits for both disks.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -18,6 +19,8 @@ pub struct Redis {
     /// The nodes, with the primary first.
     nodes: Rc<[SocketAddr]>,
     limit: Duration,
+    /// Whether a write waits for the disk of a replica.
+    pub(crate) waits_for_disks: bool,
 }
 
 impl Redis {
@@ -26,6 +29,7 @@ impl Redis {
     pub fn new(nodes: &[SocketAddr], limit: Duration) -> Self {
         Self {
             nodes: nodes.into(),
+            waits_for_disks: false,
             limit,
         }
     }
@@ -114,8 +118,14 @@ impl Connection for RedisConnection {
     async fn put(&mut self, key: usize, body: Bytes) -> Result<(), String> {
         let mut out = Vec::with_capacity(body.len() + 128);
         command(&mut out, &[b"SET", name(key).as_bytes(), &body]);
-        command(&mut out, &[b"WAIT", b"1", b"0"]);
-        match self.ask(Consistency::Linearizable, &out, 2).await? {
+        if self.store.waits_for_disks {
+            command(&mut out, &[b"WAITAOF", b"1", b"1", b"0"]);
+        } else {
+            command(&mut out, &[b"WAIT", b"1", b"0"]);
+        }
+        // The answer to `WAITAOF` is an array of two numbers.
+        let answers = if self.store.waits_for_disks { 4 } else { 2 };
+        match self.ask(Consistency::Linearizable, &out, answers).await? {
             Reply::Integer(1..) => Ok(()),
             other => Err(format!("no replica has it: {other:?}")),
         }
@@ -132,7 +142,7 @@ impl Connection for RedisConnection {
 }
 
 fn name(key: usize) -> String {
-    format!("session:{key}")
+    format!("session-{key}")
 }
 
 fn command(out: &mut Vec<u8>, words: &[&[u8]]) {
@@ -173,7 +183,7 @@ fn reply(inbox: &mut BytesMut) -> Result<Option<Reply>, String> {
     let reply = match kind {
         b'+' => Reply::Status,
         b'-' => Reply::Error(String::from_utf8_lossy(text).into_owned()),
-        b':' => {
+        b':' | b'*' => {
             let number = std::str::from_utf8(text).ok();
             let number = number.and_then(|text| text.parse().ok());
             Reply::Integer(number.ok_or("no number")?)

@@ -157,6 +157,7 @@ pub async fn measure<P: Peer>(
             keys: keys(point.bytes),
             bytes: point.bytes,
             text: Text::Real,
+            logins: None,
             warm_up,
             time,
             seed: 1,
