@@ -65,7 +65,8 @@ async fn the_admin_listener_serves_its_table_and_nothing_else() {
         );
         let status = as_owner(route.method.clone(), &path).await.status;
         assert_eq!(status == 401, needs_key, "{route:?}");
-        if needs_key {
+        // The node answers for `backups`, and has a test of its own.
+        if needs_key && subject != Some("backups") {
             let below = path.trim_start_matches("/admin/v1/");
             let reply = operator(&setup, route.method.clone(), below, Value::Null).await;
             assert_ne!(reply.code(), "route_not_found", "{route:?}");

@@ -217,7 +217,7 @@ async fn every_request_of_the_table_has_its_answer() {
         let path = route.path.replace("/admin/v1/", "").replace("{node}", "9");
         let status = ask(&hooks, route.method.clone(), &path, "").await.0;
         let is_own = route.handler == gateway::routes::AdminHandler::Node
-            || route.path == "/admin/v1/backups";
+            || route.handler == gateway::routes::AdminHandler::Backups;
         assert_eq!(status != 404, is_own, "{route:?}");
     }
     assert_eq!(ask(&hooks, Method::DELETE, "nodes/x", "").await.0, 404);

@@ -77,7 +77,7 @@ async fn a_region_is_given_up_before_a_new_record_group_has_a_replica_elsewhere(
         .until_run("tenant make new --plan payg --regions eu,us")
         .await;
     until_done("the move waits for `us`", async || {
-        let log = fleet.cluster.log(0);
+        let log = fleet.cluster.logs();
         log.contains("records have not moved yet")
             .then_some(())
             .ok_or(log)
