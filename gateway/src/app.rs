@@ -28,6 +28,7 @@ use crate::auth::{Authenticator, Identity, explain_ended_key};
 use crate::config::{LimitsConfig, Secrets};
 use crate::error::{ApiError, Code};
 use crate::export::Signer;
+use crate::form_cache::FormCache;
 use crate::identity_provider::IdentityProvider;
 use crate::limits::{Admission, ConnectionLimit};
 use crate::log_limit::LogLimit;
@@ -58,6 +59,7 @@ pub(crate) struct App {
     pub(crate) call_limits: CallLimits,
     pub(crate) address_rates: RateLimiter<IpAddr>,
     pub(crate) streams: Streams,
+    pub(crate) forms: FormCache,
     pub(crate) spending: SpendingCaps,
     pub(crate) denials: Denials,
     /// Limits how many refused requests are logged.
@@ -105,6 +107,7 @@ impl App {
             address_rates: RateLimiter::default(),
             streams: Streams::default(),
             spending: SpendingCaps::default(),
+            forms: FormCache::default(),
             denials: Denials::default(),
             refusals: LogLimit::default(),
             tenancy,

@@ -36,6 +36,7 @@ pub mod error;
 pub mod etag;
 mod export;
 mod export_request;
+mod form_cache;
 mod guard;
 mod head_timer;
 mod http3;

@@ -3,6 +3,7 @@
 //! The body of a PSP client is passed on without being parsed. Large conversions run on a blocking thread.
 
 use bytes::Bytes;
+use document::FieldsId;
 use document::forms::{self, Address, Exported, Form, Imported, Output};
 use document::playwright::Encoding;
 use http::StatusCode;
@@ -148,9 +149,7 @@ impl View {
         }
         let parts = |Exported { body, warnings }| (Bytes::from(body), warnings);
         let (body, warnings) = match self {
-            Self::Tagged(Format::Tool(output)) => {
-                parts(sized(size, move || forms::export(&stored.sections, output)).await??)
-            }
+            Self::Tagged(Format::Tool(output)) => export(call, stored, output).await?,
             Self::Tagged(format) => (render(stored, format).await?, Vec::new()),
             Self::SeleniumAt(url) => parts(
                 sized(size, move || {
@@ -174,6 +173,26 @@ impl View {
             ..Answer::json(StatusCode::OK, vec![body])
         })
     }
+}
+
+/// A login in a tool's form, and the warnings of its conversion.
+async fn export(
+    call: &Call,
+    stored: StoredSession,
+    output: Output,
+) -> Result<(Bytes, Vec<String>), ApiError> {
+    let StoredSession {
+        session, sections, ..
+    } = stored;
+    if let Some(converted) = call.app.forms.get(session, output, &sections) {
+        return Ok(converted);
+    }
+    let source = FieldsId::of(&sections);
+    let Exported { body, warnings } =
+        sized(sections.len(), move || forms::export(&sections, output)).await??;
+    let converted = (body.into_boxed_slice().into(), warnings);
+    call.app.forms.insert(session, output, source, &converted);
+    Ok(converted)
 }
 
 /// The document of a session.

@@ -9,7 +9,7 @@ use super::super::compact::part;
 use super::super::error::DocumentError;
 use super::super::field::{COOKIE, Field, ValueType};
 use super::super::members::members;
-use super::super::playwright::{Members, field, from_playwright, is_of_state, push_members};
+use super::super::playwright::{Members, field, from_playwright, is_of_state, push_members, usual};
 use super::super::sections::Sections;
 use super::super::size_limit::check_import_size;
 use super::super::text::Text;
@@ -122,6 +122,7 @@ pub fn import_for(
     let text = to_utf8(body)?;
     let mut warnings = Warnings::default();
     let list = &mut CookieList::new(form, url);
+    let mut origins = None;
     let login = match (form, text.trim_ascii_start().first()) {
         (Some(Form::Psp), Some(b'{')) => {
             check_document(&checked(&text)?, Requirement::Name)?;
@@ -146,16 +147,28 @@ pub fn import_for(
                 .transpose()?
         }
         (None, Some(b'{')) => from_object(&checked(&text)?, list, &mut warnings)?,
-        (Some(form), Some(b'{')) => Some(from_named(&checked(&text)?, form, list, &mut warnings)?),
+        (Some(form), Some(b'{')) => {
+            let mut object = checked(&text)?;
+            if form == Form::Playwright
+                && let Some((rest, converted)) = usual::split_state(&object)
+                && tool_of(&members(&rest)?)?.is_none()
+            {
+                (object, origins) = (rest.into(), Some(converted));
+            }
+            Some(from_named(&object, form, list, &mut warnings)?)
+        }
         (None, Some(_)) => Some(from_text(&text, list, &mut warnings)?),
         (Some(_), Some(_)) => return Err(unknown_form(&text, form)),
     };
     list.review_url(&mut warnings);
     let storage = login.as_deref().map(members).transpose()?;
-    let storage = storage.map(|login| Storage::with(|part| field(&login, part.name())));
+    let mut storage = storage.map(|login| Storage::with(|part| field(&login, part.name())));
     let tokens = || text.iter().filter(|byte| !byte.is_ascii_whitespace());
     let is_empty = login.is_none() && (tokens().next().is_none() || tokens().eq(b"[]"));
-    let body = login.map_or(text, Bytes::from);
+    let mut body = login.map_or(text, Bytes::from);
+    if let (Some(origins), Some(storage)) = (origins, &mut storage) {
+        (body, storage.has_origins) = (usual::with_origins(&body, &origins)?.into(), true);
+    }
     check_import_size(body.len())?;
     let warnings = warnings.finish();
     Ok(Imported {

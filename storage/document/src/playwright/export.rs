@@ -60,12 +60,19 @@ pub(crate) fn state_with(
         by_origin: ByIdentity::read(text(Field::IndexedDb), ORIGIN_IDENTITY)?,
         encoding,
     };
-    let origins = export_origins(
-        text(Field::Origins),
-        databases,
-        Notes::read(list("origins"), ORIGIN_IDENTITY)?,
-        extent,
-    )?;
+    let origins = if list("origins") == b"[]"
+        && databases.list == b"[]"
+        && let Some(origins) = super::usual::export_origins(text(Field::Origins))
+    {
+        origins
+    } else {
+        export_origins(
+            text(Field::Origins),
+            databases,
+            Notes::read(list("origins"), ORIGIN_IDENTITY)?,
+            extent,
+        )?
+    };
     let note = Note::read(&notes)?;
     let mut state: Members<'_> = Vec::new();
     for (name, list) in [("cookies", cookies), ("origins", origins.as_slice())] {

@@ -36,6 +36,7 @@ mod import;
 mod notes;
 mod recode;
 mod storage;
+pub(crate) mod usual;
 
 use bytes::Bytes;
 

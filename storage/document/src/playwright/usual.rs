@@ -1,0 +1,119 @@
+//! Converts origins in one pass if they are spelled as Playwright writes them: each once, with only `origin` and `localStorage`.
+//! They are most of a login's bytes, and need no note. All other texts take the general way, which gives the same result.
+
+use std::collections::BTreeSet;
+
+use super::super::error::DocumentError;
+use super::super::members::members;
+use super::super::scan::plain_prefix;
+use super::super::size_limit::check_import_size;
+use super::super::tokenizer::Reader;
+use super::storage::push_members;
+
+/// How an entry of localStorage begins in a storage state, and in a document.
+const OF_STATE: &[u8] = b"{\"name\":";
+const OF_DOCUMENT: &[u8] = b"{\"key\":";
+
+/// Splits a checked state into one without origins, and its origins as a document has them.
+pub(crate) fn split_state(state: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
+    let rest = state.strip_prefix(b"{\"cookies\":")?;
+    let cookies = Reader::for_checked_text(rest, "").capture().ok()?.text;
+    let origins = rest
+        .get(cookies.len()..)?
+        .strip_prefix(b",\"origins\":")?
+        .strip_suffix(b"}")?;
+    let origins = rename(origins, OF_STATE, OF_DOCUMENT)?;
+    Some((
+        [b"{\"cookies\":", cookies, b",\"origins\":[]}"].concat(),
+        origins,
+    ))
+}
+
+/// Puts the origins of [`split_state`] into the document that was made from the rest.
+pub(crate) fn with_origins(document: &[u8], origins: &[u8]) -> Result<Vec<u8>, DocumentError> {
+    let (mut fields, mut out) = (members(document)?, Vec::new());
+    for (_, value) in fields.iter_mut().filter(|(key, _)| key.is("origins")) {
+        *value = origins;
+    }
+    push_members(&fields, &mut out);
+    check_import_size(out.len())?;
+    Ok(out)
+}
+
+/// The origins of a document without notes and databases, as a state has them.
+pub(super) fn export_origins(origins: &[u8]) -> Option<Vec<u8>> {
+    rename(origins, OF_DOCUMENT, OF_STATE)
+}
+
+/// `None` for an empty list, too.
+fn rename(origins: &[u8], from: &[u8], to: &[u8]) -> Option<Vec<u8>> {
+    let mut out = Vec::with_capacity(origins.len().saturating_add(origins.len() / 16));
+    let (mut rest, mut uncopied, mut seen) =
+        (origins.strip_prefix(b"[")?, origins, BTreeSet::new());
+    loop {
+        let name = rest.strip_prefix(b"{\"origin\":\"")?;
+        let (name, after) = name.split_at_checked(plain_prefix(name))?;
+        rest = after
+            .strip_prefix(b"\",\"localStorage\":[")
+            .filter(|_| seen.insert(name))?;
+        while let Some(entry) = rest.strip_prefix(from) {
+            out.extend_from_slice(uncopied.get(..uncopied.len().checked_sub(rest.len())?)?);
+            out.extend_from_slice(to);
+            uncopied = entry;
+            rest = after_string(after_string(entry)?.strip_prefix(b",\"value\":")?)?
+                .strip_prefix(b"}")?;
+            rest = rest.strip_prefix(b",").unwrap_or(rest);
+        }
+        if rest == b"]}]" {
+            out.extend_from_slice(uncopied);
+            return Some(out);
+        }
+        rest = rest.strip_prefix(b"]},")?;
+    }
+}
+
+/// What follows the string with which a checked text begins.
+fn after_string(text: &[u8]) -> Option<&[u8]> {
+    let mut rest = text.strip_prefix(b"\"")?;
+    loop {
+        match rest.get(plain_prefix(rest)..)? {
+            [b'"', after @ ..] => return Some(after),
+            [b'\\', _, after @ ..] => rest = after,
+            _ => return None,
+        }
+    }
+}
+
+#[test]
+fn both_ways_give_the_same_document_and_the_same_state() {
+    use crate::forms::{Form, import};
+    let usual = [
+        r#"{"origin":"a","localStorage":[]}"#,
+        r#"{"origin":"b","localStorage":[{"name":"","value":"\\"},{"name":"\"},{\"name\":","value":"é\u0022]}]"}]}"#,
+    ];
+    let others = [
+        r#"{"origin":"\u0061","localStorage":[]}"#,
+        r#"{"origin":"c"}"#,
+        r#"{"origin":"d","localStorage":[],"indexedDB":[]}"#,
+        r#"{"origin":"e","localStorage":[{"name":"a","value":"b"},{"value":"b","name":"a"}]}"#,
+        r#"{"origin":"f","localStorage":[{"name":"a","value":"b","key":"c"}]}"#,
+    ];
+    let all = || usual.iter().chain(&others);
+    for (one, other) in all().flat_map(|one| all().map(move |other| (one, other))) {
+        for end in ["", r#","credentials":[{"a":[]}]"#] {
+            let state = bytes::Bytes::from(format!(
+                r#"{{"cookies":[],"origins":[{one},{other}]{end}}}"#
+            ));
+            let is_usual =
+                end.is_empty() && one != other && usual.contains(one) && usual.contains(other);
+            assert_eq!(split_state(&state).is_some(), is_usual, "{state:?}");
+            let imported = import(&state, Some(Form::Playwright)).unwrap();
+            assert_eq!(imported.body, super::from_playwright(&state).unwrap());
+            assert!(imported.storage.unwrap().has_origins);
+            assert_eq!(
+                super::to_playwright(&crate::create(&imported.body).unwrap().sections).unwrap(),
+                state
+            );
+        }
+    }
+}
