@@ -181,7 +181,8 @@ async fn every_route_takes_a_name_and_a_restore_keeps_names() {
     cluster.run(&format!("backup create --to {path}"));
     let other = start_beside(&cluster).await;
     let first = save(&other, "b", &[]).await;
-    other.run(&format!("backup restore --from {path} --default"));
+    let said = other.fails(&format!("backup restore --from {path} --default"));
+    assert!(said.contains("the ledgers of default"), "{said}");
     let kept = ask(&cluster, "GET /@GitHub").await;
     assert_eq!(save(&other, "GitHub", &[]).await.id(), kept.id());
     assert_eq!(ask(&other, "GET /@b").await.id(), first.id());
