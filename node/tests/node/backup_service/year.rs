@@ -168,7 +168,6 @@ async fn each_kept_set_of_400_days_restores_and_the_place_stops_growing() {
         assert_eq!(runs, 1, "day {day}");
         let bytes = files(place.folder.path())
             .iter()
-            .filter(|file| !file.starts_with(place.folder.path().join("ledgers")))
             .map(|file| file.metadata().unwrap().len())
             .sum();
         largest[usize::from(day / 100)] = largest[usize::from(day / 100)].max(bytes);
@@ -183,7 +182,7 @@ async fn each_kept_set_of_400_days_restores_and_the_place_stops_growing() {
         }
     }
     println!(
-        "{kills} kills, {} erasures; most bytes in each 100 days, without ledgers: {largest:?}",
+        "{kills} kills, {} erasures; most bytes in each 100 days: {largest:?}",
         erased.len()
     );
     assert!(kills > 20 && erased.len() > 20);
