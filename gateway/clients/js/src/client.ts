@@ -191,7 +191,8 @@ export class PSP {
   async delete(name: string, ...more: never[]): Promise<void> {
     checkName(name);
     checkEnd('delete', more);
-    const answer = await this.#transport.send({ method: 'DELETE', name });
+    const answer = await this.#transport.send({ method: 'DELETE', name })
+      .finally(() => { this.#transport.cache.forget(name); });
     if (members(answer.text).status !== 'deleted') throw unexpected(answer.node, answer.status);
     this.#sharing.noteDeletion(name);
   }

@@ -4,6 +4,7 @@
 
 import { createHash, randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { LoginCache } from './cache.js';
 import { PSPError, amend, invalid, refusal, unexpected } from './errors.js';
 import { Leaders } from './leaders.js';
 import { reach, unreachable } from './network.js';
@@ -40,6 +41,10 @@ export interface Request {
   route?: string;
   /** A key that stays the same over several calls of `send`. */
   idempotencyKey?: string;
+  /** For a load in Playwright's form. The answer may then lack the warning of a spent refresh token, as a 304 does. */
+  usesCache?: boolean;
+  /** The entity tag of a kept answer. With it, 304 is a success. */
+  ifNoneMatch?: string;
   query?: Record<string, string>;
   headers?: Record<string, string>;
   body?: string | Uint8Array;
@@ -102,6 +107,7 @@ function withKey(request: Request, key: string | undefined, isRepeat: boolean): 
 export class Transport {
   readonly timeoutMs: number;
   readonly attempts: number;
+  readonly cache: LoginCache;
   /** The same for all clients with these nodes and this key. */
   readonly identity: string;
   /** The token of the lock in whose callback a write is made. */
@@ -119,6 +125,7 @@ export class Transport {
       throw invalid('The API key is missing, or has characters that no key has: set PSP_API_KEY.');
     }
     this.identity = createHash('sha256').update([this.#key, ...[...this.#nodes].sort()].join(' ')).digest('hex');
+    this.cache = new LoginCache(options.cacheBytes ?? undefined);
     this.timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
     this.attempts = options.attempts ?? this.#nodes.length + 4;
     for (const [name, value] of Object.entries({ timeoutMs: this.timeoutMs, attempts: this.attempts })) {
@@ -130,6 +137,10 @@ export class Transport {
 
   /** Returns the first success, or throws the first final error, or the last one when the attempts are used up. */
   async send(request: Request): Promise<Answer> {
+    return request.usesCache ? this.cache.load(request, (load) => this.#send(load)) : this.#send(request);
+  }
+
+  async #send(request: Request): Promise<Answer> {
     const count = this.#nodes.length;
     const { name = request.id ?? '' } = request;
     // A known leader comes first, if another attempt can follow. It does not change the preferred node.
@@ -221,9 +232,11 @@ export class Transport {
     const token = takesToken && request.name ? this.lockTokenFor?.(request.name) : undefined;
     const headers: Record<string, string> = { ...(token && { 'PSP-Lock': token }), ...request.headers };
     if (request.idempotencyKey) headers['Idempotency-Key'] = request.idempotencyKey;
+    if (request.ifNoneMatch) headers['If-None-Match'] = request.ifNoneMatch;
     headers.Authorization = `Bearer ${this.#key}`;
     const response = await reach(url, { method: request.method, headers, body: request.body, signal });
-    if (!response.ok) throw refusal(request, response, await readBounded(response, url.origin));
-    return response;
+    if (response.ok || (response.status === 304 && request.ifNoneMatch)) return response;
+    this.cache.noteRefusal(request.name, response.status);
+    throw refusal(request, response, await readBounded(response, url.origin));
   }
 }

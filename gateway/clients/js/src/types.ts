@@ -68,6 +68,8 @@ export interface Options {
   timeoutMs?: number;
   /** How often a request is sent at most. Default: the number of nodes plus 4. */
   attempts?: number;
+  /** The memory for loaded logins, which a node then sends only if they have changed. 0: none. Default: 32 MiB. */
+  cacheBytes?: number;
   /** Takes each warning. Default: `process.emitWarning`, which prints it. */
   onWarning?: (warning: string) => void;
 }

@@ -97,6 +97,7 @@ export async function* watch(transport: Transport, name: string, options: WatchO
         if (fields.id) query.from = fields.id;
         const event = eventOf(name, fields);
         if (!event || !isNew(event)) continue;
+        if (event.type === 'deleted') transport.cache.forget(name);
         yield event;
         if (event.type === 'deleted') return;
       }

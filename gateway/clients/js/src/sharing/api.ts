@@ -134,7 +134,7 @@ export class SessionApi {
         throw invalid(`Session "${this.name}" is encrypted by its client, so its sites are hidden: use \`lock\`.`);
       }
       const query = { format: 'playwright', version: this.connection.playwrightVersion(), ...WHOLE };
-      const answer = await this.#send({ method: 'GET', id: sites.body.id, query });
+      const answer = await this.#send({ method: 'GET', id: sites.body.id, query, usesCache: true });
       const version = this.#versionIn(answer);
       if (version !== sites.body.version) {
         if (attempt < MAX_LOADS) continue;
@@ -150,7 +150,7 @@ export class SessionApi {
   /** Loads the state without its sites. It does not wait for a cluster that fails. */
   async loadState(): Promise<StorageState> {
     const query = { format: 'playwright', version: this.connection.playwrightVersion(), ...WHOLE };
-    const answer = await this.#send({ method: 'GET', query }, 0);
+    const answer = await this.#send({ method: 'GET', query, usesCache: true }, 0);
     return { ...EMPTY_STATE, ...members(answer.text) };
   }
 

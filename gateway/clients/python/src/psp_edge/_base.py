@@ -7,6 +7,7 @@ import warnings
 from collections.abc import Callable, Sequence
 
 from ._attach import playwright_version
+from ._cache import CACHE_BYTES
 from ._errors import Answer, PSPError, PSPWarning
 from ._losses import lost_on_restore
 from ._retries import TIMEOUT, Cluster, Request
@@ -144,6 +145,7 @@ class Base:
         timeout: float = TIMEOUT,
         attempts: int | None = None,
         on_warning: Callable[[str], object] = _warn_at_caller,
+        cache_bytes: int = CACHE_BYTES,
     ) -> None:
         """Makes a client of one cluster. It holds no connection that has to be closed.
 
@@ -153,8 +155,11 @@ class Base:
             timeout: The seconds for one attempt, and for one step in a browser.
             attempts: How often a request is sent at most. Default: the number of nodes plus 4.
             on_warning: Takes each warning. Default: `warnings.warn` with `PSPWarning`.
+            cache_bytes: The memory for loaded logins, which a node then sends only if they have changed. 0: none.
         """
-        self._cluster = Cluster(endpoint=endpoint, api_key=api_key, timeout=timeout, attempts=attempts)
+        self._cluster = Cluster(
+            endpoint=endpoint, api_key=api_key, timeout=timeout, attempts=attempts, cache_bytes=cache_bytes
+        )
         self._on_warning = on_warning
 
     def _warn(self, name: str, found: list[str]) -> list[str]:

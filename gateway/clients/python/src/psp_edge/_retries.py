@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 
 import httpx
 
+from ._cache import LoginCache
 from ._errors import Answer, PSPError
 from ._leaders import Leaders
 
@@ -45,6 +46,8 @@ class Request:
     """A key that stays the same over several calls of `send`, and is never left out."""
     api: str = ""
     """A route below `/api/v2` that is not of one session, such as `/sessions`. The name is then empty."""
+    uses_cache: bool = False
+    """For a load in Playwright's form. The answer may then lack the warning of a spent refresh token, as a 304 does."""
 
 
 def _parse_nodes(endpoint: str | Sequence[str]) -> list[httpx.URL]:
@@ -71,7 +74,13 @@ class Cluster:
     """The nodes of a cluster, and the key for them."""
 
     def __init__(
-        self, *, endpoint: str | Sequence[str] | None, api_key: str | None, timeout: float, attempts: int | None
+        self,
+        *,
+        endpoint: str | Sequence[str] | None,
+        api_key: str | None,
+        timeout: float,
+        attempts: int | None,
+        cache_bytes: int,
     ) -> None:
         self.nodes = _parse_nodes(os.environ.get("PSP_ENDPOINT", "") if endpoint is None else endpoint)
         self.key = (os.environ.get("PSP_API_KEY", "") if api_key is None else api_key).strip()
@@ -88,6 +97,7 @@ class Cluster:
         self.preferred = 0
         """The node that answered last: the next request begins there."""
         self.leaders = Leaders(self.nodes)
+        self.cache = LoginCache(cache_bytes)
 
 
 def is_retried(error: PSPError) -> bool:
@@ -116,6 +126,7 @@ class Attempts:
         self._maybe_applied = False
         self._was_sent = False
         self._last_answered: PSPError | None = None
+        self._load = cluster.cache.begin(request.name, request.id, request.query) if request.uses_cache else None
 
     @property
     def node(self) -> str:
@@ -134,6 +145,8 @@ class Attempts:
     def headers(self) -> dict[str, str]:
         """The headers of this attempt. An idempotency key makes a write safe to repeat."""
         headers = dict(self._request.headers)
+        if self._load and self._load.entry:
+            headers["If-None-Match"] = self._load.entry.answer.headers["etag"]
         if self._key:
             headers["Idempotency-Key"] = self._key
             if self._maybe_applied:
@@ -149,13 +162,19 @@ class Attempts:
 
     def judge(self, result: Answer | PSPError) -> Answer | float:
         """Returns a success, or the seconds until the next attempt. Raises an error that is final."""
-        if isinstance(result, Answer) and 200 <= result.status < 300:
+        cache, load = self._cluster.cache, self._load
+        if self._request.method == "DELETE" and not self._request.path:
+            cache.forget(self._request.name)
+        if isinstance(result, Answer) and (
+            200 <= result.status < 300 or (result.status == 304 and load and load.entry)
+        ):
             if not self._is_following:
                 self._cluster.preferred = self._index
             if self._request.method == "PUT":
                 self._cluster.leaders.learn(self._request.name, self._index, result.headers.get("psp-leader"))
-            return result
+            return (cache.finish(load, result) or 0.0) if load else result
         error = self._refusal(result) if isinstance(result, Answer) else result
+        cache.note_refusal(self._request.name, error.status)
         if self._key and not self._request.idempotency_key and error.code == "too_many_requests":
             # The tenant may be at its limit of keys. A write can then go without one, unless it is a repetition.
             if not self._is_following:

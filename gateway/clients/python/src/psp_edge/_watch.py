@@ -141,6 +141,7 @@ class Watch:
             case b"session.expired":
                 return WatchEvent("expired")
             case b"session.deleted":
+                self._cluster.cache.forget(self._name)
                 self._end = -math.inf
                 return WatchEvent("deleted")
         return None
@@ -156,6 +157,7 @@ class Watch:
 
     def _lose(self, error: PSPError) -> list[WatchEvent]:
         """Turns to the next node, returns the event that the error stands for, or raises the error."""
+        self._cluster.cache.note_refusal(self._name, error.status)
         if self._has_begun and error.code == "session_not_found":
             self._end = -math.inf
             return [WatchEvent("deleted")]
