@@ -61,13 +61,9 @@ pub(crate) fn run(args: RecoverArgs) -> Result<(), Problem> {
         )
         .hint("leave out its --with"));
     }
+    let others = other_folders(&config, &args.with)?;
     let look = |accept_loss| {
-        let found = recover(
-            &config.data,
-            &args.with,
-            Tuning::default().state,
-            accept_loss,
-        );
+        let found = recover(&config.data, &others, Tuning::default().state, accept_loss);
         found.map_err(|error| not_recovered(&config, error))
     };
     // This fails if the node runs. Its folders must not be renamed then.
@@ -80,12 +76,7 @@ pub(crate) fn run(args: RecoverArgs) -> Result<(), Problem> {
         )
     })?;
     let changed = args.accept_loss && !found.is_recovered();
-    let with = args
-        .with
-        .iter()
-        .map(fs::canonicalize)
-        .collect::<Result<_, _>>()
-        .or_problem(Exit::Failed, || "cannot read a survivor's folder")?;
+    let with = others.iter().cloned().collect();
     let mut report = Announced {
         with,
         json: to_json(&found, &older, changed),
@@ -129,14 +120,30 @@ pub(crate) fn run(args: RecoverArgs) -> Result<(), Problem> {
     Ok(())
 }
 
+/// The given folders without the node's own, each once.
+fn other_folders(config: &Config, given: &[PathBuf]) -> Result<Vec<PathBuf>, Problem> {
+    let mut folders = BTreeSet::new();
+    for folder in given {
+        folders.insert(
+            fs::canonicalize(folder)
+                .or_problem(Exit::Config, || format!("cannot read {}", folder.display()))?,
+        );
+    }
+    let own = fs::canonicalize(&config.data).unwrap_or_default();
+    Ok(folders
+        .into_iter()
+        .filter(|folder| *folder != own)
+        .collect())
+}
+
 fn not_recovered(config: &Config, error: RecoveryError) -> Problem {
     let hint = match &error {
         RecoveryError::NoData => format!(
             "`data` in the configuration names {}: is that the folder of a node that survived?",
             config.data.display()
         ),
-        RecoveryError::Survivor(..) | RecoveryError::Foreign(_) => "--with takes a copy of the `data` folder of another stopped node of this cluster, each once".to_owned(),
-        RecoveryError::GivenUp(_) => "this node is recovered already, and can be started; to recover anew, begin with copies of all folders from before".to_owned(),
+        RecoveryError::Survivor(..) | RecoveryError::Foreign(_) => "--with takes a copy of the `data` folder of another stopped node of this cluster".to_owned(),
+        RecoveryError::GivenUp(_) => "this node is recovered already, and can be started; recover the other one by itself, back it up, and restore that here (docs/recovery.md)".to_owned(),
         RecoveryError::Running => "stop `pspd serve` on this machine, then try again".to_owned(),
         RecoveryError::ManyRegions(_) => {
             "see docs/recovery.md: other regions can take over what they have copies of".to_owned()

@@ -132,11 +132,16 @@ pub(crate) async fn sweep(
         .flat_map(BackupSet::objects)
         .flat_map(|object| [object.name.clone(), checksums_name(&object.name)])
         .collect();
+    let mut removed = Vec::new();
     for (name, bytes) in objects {
         if !needed.contains(&name) && time_of(writer_of(&name)).is_some() {
             place.remove(&name).await?;
             pruned.freed_bytes += bytes;
+            removed.push(name);
         }
+    }
+    if !place.free_space(&removed).await {
+        pruned.freed_bytes = 0;
     }
     for group in keys::shards(place).await? {
         prune_keys(place, &group, &sets, &begun).await?;

@@ -96,10 +96,11 @@ impl Region {
         );
         let with: Vec<_> = survivors[1..]
             .iter()
+            .chain(&survivors[1..])
             .map(|node| format!("--with={}/data", self.folder(*node).display()))
             .collect();
         let report = self.cluster.json(&format!(
-            "recover --config={0}/pspd.toml --set=data={0}/data {1} --accept-loss -o json",
+            "recover --config={0}/pspd.toml --set=data={0}/data --with={0}/data {1} --accept-loss -o json",
             copy.display(),
             with.join(" ")
         ));
@@ -222,4 +223,61 @@ async fn a_recovery_that_broke_off_ends_with_its_first_survivors_and_its_first_r
         cluster.json(&format!("{line} --with={}/data", folder(1).display())),
         first["json"]
     );
+}
+
+#[tokio::test]
+async fn a_survivor_that_was_forgotten_gives_its_sessions_through_a_backup() {
+    let region = Region::stopped(5).await;
+    let cluster = &region.cluster;
+    let lacking = region
+        .status
+        .placement
+        .iter()
+        .find(|group| group.is_shard() && !group.replicas.contains(&5))
+        .unwrap();
+    let forgotten = usize::try_from(lacking.replicas[0] - 1).unwrap();
+    let mut found = Vec::new();
+    for (node, action) in [(forgotten, "create --to"), (4, "restore --from")] {
+        let folder = region.folder(node);
+        cluster.run(&format!(
+            "recover --config={}/pspd.toml --accept-loss",
+            folder.display()
+        ));
+        let _process = Process::serve(
+            cluster,
+            &folder,
+            &format!("--set=data={}/data", folder.display()),
+        );
+        let names = async || {
+            let mut names = std::collections::BTreeSet::new();
+            for (number, id) in region.ids.iter().enumerate() {
+                if region
+                    .ask(Method::GET, node, &format!("@login-{number}"))
+                    .await
+                    .1
+                    == *id
+                {
+                    names.insert(number);
+                }
+            }
+            names
+        };
+        found.push(names().await);
+        let line = format!(
+            "backup {action} {}/place --admin http://127.0.0.1:{}",
+            cluster.folder().display(),
+            usize::from(cluster.port) + 100 + node
+        );
+        let said = cluster
+            .command(&line)
+            .env("PSP_OPERATOR_KEY", cluster.dev_file().operator_key)
+            .output()
+            .unwrap();
+        assert_eq!(
+            names().await,
+            found.iter().flatten().copied().collect(),
+            "{said:?}"
+        );
+    }
+    assert!(!found[0].is_subset(&found[1]));
 }

@@ -1,11 +1,13 @@
 //! Finds and removes objects that no backup needs any more.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use environment::console;
 use environment::exit::{Exit, OrProblem as _, Problem};
 use futures::TryStreamExt as _;
 use object_store::{Error, ObjectStoreExt as _};
 
+use super::versions::Failed;
 use super::{Backend, BackupStore};
 
 impl BackupStore {
@@ -49,30 +51,64 @@ impl BackupStore {
         }
     }
 
-    /// Removes what is left of replaced key files: older versions in a bucket, unfinished files in a folder.
-    pub(crate) async fn remove_old_keys(&self) -> Result<(), Problem> {
-        let (store, versions) = match &self.backend {
-            Backend::Folder(folder) => {
-                return folder
-                    .remove_abandoned()
-                    .or_problem(Exit::Failed, || "cannot remove unfinished files in new/");
+    /// Removes the versions that a bucket keeps of these removed objects. Returns whether their space is free.
+    pub(crate) async fn free_space(&self, removed: &[String]) -> bool {
+        let paths: BTreeSet<_> = removed
+            .iter()
+            .map(|name| self.path(name).to_string())
+            .collect();
+        let folders: BTreeSet<_> = removed
+            .iter()
+            .filter_map(|name| name.split('/').next())
+            .collect();
+        for folder in folders {
+            if let Err(why) = self
+                .remove_versions(folder, |path| paths.contains(path))
+                .await
+            {
+                console::note(&format!(
+                    "the bucket keeps versions of removed objects, so no space is freed ({why}): allow s3:ListBucketVersions and s3:DeleteObjectVersion, or give it a rule that removes them"
+                ));
+                return false;
             }
-            Backend::Bucket {
-                store,
-                versions: Some(versions),
-                ..
-            } => (store, versions),
-            Backend::Bucket { .. } => return Ok(()),
+        }
+        true
+    }
+
+    async fn remove_versions(
+        &self,
+        folder: &str,
+        wanted: impl Fn(&str) -> bool,
+    ) -> Result<(), Failed> {
+        let Backend::Bucket {
+            store,
+            versions: Some(versions),
+            ..
+        } = &self.backend
+        else {
+            return Ok(());
         };
-        let removed = match versions.older(&format!("{}/", self.path("keys"))).await {
-            Ok(older) => versions.remove(older).await,
+        match versions.older(&format!("{}/", self.path(folder))).await {
+            Ok(mut older) => {
+                older.retain(|listed| wanted(&listed.key));
+                versions.remove(older).await
+            }
             // A bucket that never had versions names none, and need not let this user list them.
             Err(why) => match store.head(&self.path("keys/names")).await {
                 Ok(object) if object.version.is_none() => Ok(()),
                 _ => Err(why),
             },
-        };
-        let Err(why) = removed else {
+        }
+    }
+
+    /// Removes what is left of replaced key files: older versions in a bucket, unfinished files in a folder.
+    pub(crate) async fn remove_old_keys(&self) -> Result<(), Problem> {
+        if let Backend::Folder(folder) = &self.backend {
+            return folder
+                .remove_abandoned()
+                .or_problem(Exit::Failed, || "cannot remove unfinished files in new/");
+        }
+        let Err(why) = self.remove_versions("keys", |_| true).await else {
             return Ok(());
         };
         let text = "the bucket keeps older versions of keys/, which still open what was erased";

@@ -16,7 +16,7 @@ const VALIDITY: Duration = Duration::from_mins(5);
 /// Most pages of a list, each of up to 1,000 versions.
 const MAX_PAGES: usize = 10_000;
 
-type Failed = Box<dyn Error + Send + Sync>;
+pub(super) type Failed = Box<dyn Error + Send + Sync>;
 
 /// A bucket, and a client for the requests that it signs.
 pub(super) struct Versions {
@@ -37,7 +37,7 @@ struct Page {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Listed {
-    key: String,
+    pub(super) key: String,
     version_id: String,
     is_latest: bool,
 }

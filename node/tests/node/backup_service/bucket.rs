@@ -85,10 +85,10 @@ impl Server {
         assert!(answer.status().is_success(), "{:?}", answer.text().await);
     }
 
-    async fn older_key_files(&self) -> usize {
+    async fn older_versions(&self, folder: &str) -> usize {
         let answer = self
             .http
-            .get(format!("{}?versions&prefix=psp/keys/", self.url))
+            .get(format!("{}?versions&prefix=psp/{folder}/", self.url))
             .send()
             .await
             .unwrap();
@@ -133,7 +133,7 @@ async fn forget_removes_older_versions_of_key_files_or_fails() {
     site.back_up();
     site.erase(&ids[0]).await;
     assert_eq!(site.ends("forget", 0)["keysDestroyed"], 1);
-    assert_eq!(server.older_key_files().await, 0);
+    assert_eq!(server.older_versions("keys").await, 0);
     assert_eq!(site.ends("verify", 0)["opened"], 1);
 
     server
@@ -198,4 +198,19 @@ async fn a_node_backs_up_to_a_bucket_by_itself() {
         .await;
     let runs = super::schedule::until_verified(&cluster, 0, 0).await;
     assert_eq!(runs["sets"][0]["whole"], true, "{runs}");
+}
+
+#[tokio::test]
+#[ignore = "needs SeaweedFS: make backups"]
+async fn prune_frees_the_space_of_a_bucket_with_versions() {
+    let server = Server::start(Some("x-amz-bucket-object-lock-enabled")).await;
+    let site = Site::start(&server.place).await;
+    let old = site.save("a", "a").await;
+    site.back_up();
+    site.delete(&old).await;
+    site.save("b", "b").await;
+    site.back_up();
+    assert_ne!(site.ends("prune --keep-last 1", 0)["freedBytes"], 0);
+    assert_eq!(server.older_versions("data").await, 0);
+    assert_eq!(site.ends("verify", 0)["opened"], 1);
 }

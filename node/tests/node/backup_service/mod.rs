@@ -86,7 +86,10 @@ impl<'a> Site<'a> {
 
     /// Runs a command of `pspd backup` on the place. Returns its exit code, its JSON and its error output.
     fn outcome(&self, line: &str) -> (i32, Value, String) {
-        let option = if line.starts_with("create") || line.starts_with("forget") {
+        let option = if ["create", "forget", "prune"]
+            .iter()
+            .any(|word| line.starts_with(word))
+        {
             "--to"
         } else {
             "--from"

@@ -79,6 +79,20 @@ async fn live(
     }
 }
 
+fn bytes_by_folder(place: &Place) -> BTreeMap<String, u64> {
+    let mut bytes = BTreeMap::new();
+    for file in files(place.folder.path()) {
+        let folder = file
+            .strip_prefix(place.folder.path())
+            .unwrap()
+            .iter()
+            .next()
+            .unwrap();
+        *bytes.entry(folder.display().to_string()).or_default() += file.metadata().unwrap().len();
+    }
+    bytes
+}
+
 async fn assert_restores(site: &Site<'_>, set: &str, logins: &Logins, erased: &[String]) {
     let new = site.successor().await;
     let restored = new.ends(&format!("restore --set {set}"), 0);
@@ -166,12 +180,10 @@ async fn each_kept_set_of_400_days_restores_and_the_place_stops_growing() {
             }
         }
         assert_eq!(runs, 1, "day {day}");
-        let bytes = files(place.folder.path())
-            .iter()
-            .map(|file| file.metadata().unwrap().len())
-            .sum();
+        let bytes = bytes_by_folder(&place).values().sum();
         largest[usize::from(day / 100)] = largest[usize::from(day / 100)].max(bytes);
         if day % 100 == 99 {
+            println!("day {day}: {:?}", bytes_by_folder(&place));
             site.cluster.dev_node("kill", 0);
             site.cluster.dev_node("start", 0);
             let sets = shared.load().unwrap().1.sets;

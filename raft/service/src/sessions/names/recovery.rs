@@ -9,18 +9,38 @@ use interface::Failure;
 use model::id::{GroupId, SessionKey};
 use model::placement::shard_groups;
 use model::shard::{NameBinding, Record};
+use model::state::{Key, StateError, StateRead as _};
 
 use super::Names;
 use super::assign::{unbound, unchanged};
 use crate::Service;
 use crate::error::{NotReadyReason, TryError};
 use crate::node::view::View;
-use crate::regions::backfill::read_page;
+use crate::regions::backfill::{RecordPage, read_page};
 use crate::routing::deadline::deadline_in;
 use crate::routing::wire::payloads::Swap;
 
 /// Timeout for one barrier, or for the names of one page of sessions.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The next session as a page of its own, which is empty if its record cannot be read. The session's key leads to it.
+fn readable_record(view: &View, from: SessionKey) -> Result<RecordPage, StateError> {
+    let Some((Key::WrappedKey(tenant, session), _)) = view
+        .scan(&Key::WrappedKey(from.tenant, from.session), 1)?
+        .pop()
+    else {
+        return Ok((Vec::new(), None));
+    };
+    let record = Record::load(view, tenant, session).unwrap_or_else(|why| {
+        tracing::warn!(%why, %session, "a session's name is not bound again");
+        None
+    });
+    let key = SessionKey::new(tenant, session);
+    Ok((
+        Vec::from_iter(record.map(|record| (key, record))),
+        key.next(),
+    ))
+}
 
 impl Service {
     /// Refuses requests by name until [`Self::bind_all_names`] has succeeded.
@@ -46,8 +66,9 @@ impl Service {
                 );
                 while let Some(from) = next {
                     let records;
-                    (records, next) =
-                        read_page(&view, from, None).map_err(|error| unchanged(error.into()))?;
+                    (records, next) = read_page(&view, from, None)
+                        .or_else(|_damaged| readable_record(&view, from))
+                        .map_err(|error| unchanged(error.into()))?;
                     let mut each = Vec::new();
                     for (key, record) in records {
                         if let Record::Live(live) = record {
