@@ -31,7 +31,7 @@ use raft_api::sleep::SleepWatch;
 
 /// Between two tries to get a lease.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// For so long after a start, requests wait for the first lease. The meta group may have to elect a leader first.
+/// For so long after a start or a return, requests wait for the lease. The meta group may have to elect a leader first.
 const FIRST_LEASE_TIME: Duration = Duration::from_secs(4);
 /// Most requests for the lease that are in progress.
 const MAX_RENEWALS: usize = 8;
@@ -67,6 +67,12 @@ impl Lease {
     fn is_awaited(&self) -> bool {
         let LeaseRequests { granted, refused } = *self.requests.lock();
         granted.or(refused).is_none() && self.started.elapsed() < FIRST_LEASE_TIME
+    }
+
+    /// Whether the last answer was a refusal, a moment ago.
+    fn was_just_refused(&self) -> bool {
+        let LeaseRequests { granted, refused } = *self.requests.lock();
+        refused > granted && refused.is_some_and(|asked| asked.elapsed() < FIRST_LEASE_TIME)
     }
 
     /// How long ago the last granted lease was asked for.
@@ -143,11 +149,21 @@ impl Leases {
         };
         match may {
             true => Ok(()),
-            false if change.leased && self.lease.is_awaited() => {
+            false if change.leased && (self.lease.is_awaited() || self.is_returning()) => {
                 Err(TryError::NotReady(NotReadyReason::Starting))
             }
             false => Err(TryError::NotReady(NotReadyReason::NoRegionLease)),
         }
+    }
+
+    /// Whether the lost region reaches the meta group again, so that its lease is about to come.
+    fn is_returning(&self) -> bool {
+        self.lease.was_just_refused()
+            && self
+                .regions
+                .region_state(self.node.region)
+                .lost
+                .is_none_or(|lost| !lost.by_operator)
     }
 
     /// How much older a local read of a session may be than its replica says, because another region may have taken

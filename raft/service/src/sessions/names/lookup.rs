@@ -100,7 +100,9 @@ impl<'a> NameLookup<'a> {
             self.deadline.min(Instant::now() + SEARCH_TIMEOUT),
         );
         let record = names.near_record(self.tenant, self.name, until).await?;
-        let binding = record.binding?;
+        let binding = record
+            .binding
+            .filter(|binding| !names.may_be_replaced(self.tenant, binding))?;
         let home = names
             .homes
             .group_for(
@@ -158,8 +160,54 @@ impl<'a> NameLookup<'a> {
         self.stored(Some(swap.ok_or(Refused::NotFound)?)).await
     }
 
+    /// Confirms a claim whose session exists, before a client learns of that session. A node that has found the claim
+    /// [lost](Names::is_lost_claim) can then no longer replace it. If one has, returns the binding to try instead.
+    pub(super) async fn confirm(
+        &mut self,
+        claim: &mut NameBinding,
+    ) -> Result<Option<NameBinding>, Failure> {
+        let new = NameBinding {
+            basis: self.names.basis(BindingBasis::Confirmed),
+            ..*claim
+        };
+        let stored = self
+            .binding(Some(Swap {
+                expected: Some(*claim),
+                new,
+            }))
+            .await?;
+        if stored.is_some_and(|stored| stored.session == claim.session) {
+            *claim = new;
+            return Ok(None);
+        }
+        // A session that was deleted since has had the name until then.
+        let key = SessionKey::new(self.tenant, claim.session);
+        self.names
+            .reconcile_name(key, self.deadline)
+            .await
+            .map_err(nothing_changed)?;
+        if self
+            .names
+            .inspect(self.tenant, claim, self.deadline)
+            .await?
+            == NameState::Ended
+        {
+            return Ok(None);
+        }
+        self.stored(self.claim(None, None)).await.map(Some)
+    }
+
+    /// Whether [`Self::confirm`] is needed.
+    pub(super) fn must_confirm(&self, binding: &NameBinding) -> bool {
+        !self.is_cached && self.names.may_be_replaced(self.tenant, binding)
+    }
+
     /// Notes that the binding's session has the name.
     pub(super) fn succeeded(&self, binding: NameBinding) {
+        if self.must_confirm(&binding) {
+            return;
+        }
+
         // While the bindings are lost, a request may use an epoch that no stored binding confirms. That is not cached.
         let cached = self.names.name_cache.get(self.tenant, self.name);
         if !self.is_cached || cached.is_some_and(|cached| cached.binding == binding) {
@@ -265,7 +313,11 @@ impl<'a> NameLookup<'a> {
         groups.retain(
             |group| !matches!(group, GroupId::Shard(region, _) if names.regions.is_lost(*region)),
         );
-        let is_lost_claim = names.is_lost_claim(self.tenant, binding);
+        // Another claim in the same region would be as lost.
+        let is_lost_claim = names.is_lost_claim(self.tenant, binding)
+            && self
+                .birth
+                .is_none_or(|own| own.birth_region() != session.birth_region());
         let until = self.deadline.min(Instant::now() + SEARCH_TIMEOUT);
         let query = |group| names.router.query(group, LocationQuery(key), until);
         let (mut has_ended, mut is_unknown) = (false, !groups.is_empty());

@@ -35,6 +35,21 @@ impl Names {
         matches!(self.node.tenant(tenant), Ok(Some(record)) if record.replication == settings)
     }
 
+    /// Whether another node may have found this claim lost. This node may not have heard of a loss while the claim is open.
+    pub(super) fn may_be_replaced(&self, tenant: TenantId, binding: &NameBinding) -> bool {
+        *binding.basis != BindingBasis::Confirmed
+            && self.node.has_other_regions()
+            && self.is_synchronous(tenant)
+            && (binding.open_until > self.node.clock.now()
+                || self
+                    .regions
+                    .region_state(binding.session.birth_region())
+                    .losses
+                    > 0)
+            && *self.basis(BindingBasis::Confirmed) == BindingBasis::Confirmed
+            && !self.are_bindings_lost(tenant)
+    }
+
     /// Whether the session of a claim would be known elsewhere, and its region is the only one that is lost. That holds if
     /// the tenant's copies are confirmed, or the claim was still open when the region fell silent.
     pub(super) fn is_lost_claim(&self, tenant: TenantId, binding: &NameBinding) -> bool {

@@ -28,6 +28,20 @@ fn versions_of(
     own.map(|(_, version)| *version)
 }
 
+/// What a write does with its name. If it may claim the name, also an id like the one that its session is to have.
+fn action_and_birth(write: &NamedWrite) -> (NameAction, Option<SessionId>) {
+    let NamedWrite { name, request, .. } = write;
+    if write.may_create && write.only.is_none() && can_create(request) {
+        // A token belongs to the session or the placeholder that has the name already.
+        (
+            NameAction::Save(name.clone()),
+            request.options.lock.is_none().then_some(request.session),
+        )
+    } else {
+        (NameAction::Use(name.clone()), None)
+    }
+}
+
 /// Whether a state is what a binding of this name says.
 pub(super) fn confirms(state: &NameState, name: &SessionName, binding: &NameBinding) -> bool {
     matches!(state, NameState::Named(own, epoch) if own == name && *epoch == binding.epoch)
@@ -46,14 +60,7 @@ impl Names {
         if request.scope.iter().any(|scope| scope.excludes(name)) {
             return Err(Refused::OutOfScope.into());
         }
-        let may_create = write.may_create && write.only.is_none() && can_create(request);
-        let (action, birth) = if may_create {
-            // A token belongs to the session or the placeholder that has the name already.
-            let birth = request.options.lock.is_none().then_some(request.session);
-            (NameAction::Save(name.clone()), birth)
-        } else {
-            (NameAction::Use(name.clone()), None)
-        };
+        let (action, birth) = action_and_birth(&write);
         let deadline = deadline_in(request.not_after.since(self.node.clock.now()));
         let mut lookup = NameLookup::new(self, request.tenant, name, birth, deadline, permit);
         let wait_end = share_op(request).map(|op| deadline_in(op.wait()));
@@ -67,7 +74,7 @@ impl Names {
             {
                 return Ok(of_former_session(reply, request));
             }
-            let binding = found
+            let mut binding = found
                 .clone()
                 .map_err(|failure| without_session(failure, request))?;
             if write.only.is_some_and(|only| only != binding.session) {
@@ -94,6 +101,19 @@ impl Names {
             } else {
                 self.writes.write(request, Some(&check), permit).await
             };
+            // A placeholder has no version, and does not have the name yet.
+            let has_name = written
+                .as_ref()
+                .is_ok_and(|reply| reply.version != Version::ZERO);
+            if has_name
+                && lookup.must_confirm(&binding)
+                && let Some(other) = Box::pin(lookup.confirm(&mut binding))
+                    .await
+                    .or(Err(Failure::Unknown))?
+            {
+                (found, repeat) = (Ok(other), None);
+                continue;
+            }
             let state = match written {
                 Err(Failure::Refused(Refused::OutdatedBinding(NameState::Expired(expired)))) => {
                     Box::pin(self.delete_expired(key, expired, token, succession, deadline))
@@ -118,10 +138,9 @@ impl Names {
                     NameState::Missing
                 }
                 mut end => {
-                    // A placeholder has no version, and does not have the name yet.
                     if let Ok(reply) = &mut end
                         && !reply.replayed
-                        && reply.version != Version::ZERO
+                        && has_name
                     {
                         lookup.succeeded(binding);
                         let warning = repeat.as_ref().and_then(Repeat::warning);
@@ -177,6 +196,12 @@ impl Names {
                     continue;
                 }
             }
+            if lookup.must_confirm(&binding)
+                && let Some(other) = Box::pin(lookup.confirm(&mut binding)).await?
+            {
+                binding = other;
+                continue;
+            }
             lookup.succeeded(binding);
             return Ok((session, reply?));
         }
@@ -194,6 +219,12 @@ impl Names {
         loop {
             let state = self.inspect(tenant, &binding, deadline).await?;
             if confirms(&state, name, &binding) {
+                if lookup.must_confirm(&binding)
+                    && let Some(other) = Box::pin(lookup.confirm(&mut binding)).await?
+                {
+                    binding = other;
+                    continue;
+                }
                 lookup.succeeded(binding);
                 return Ok(binding.session);
             }

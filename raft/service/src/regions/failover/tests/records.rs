@@ -405,3 +405,58 @@ async fn a_name_is_not_free_while_its_session_from_before_geo_sync_may_lack_a_co
     users.regions.start(AP).await;
     assert_eq!(users.until_saved(US, "shop").await, session);
 }
+
+#[tokio::test(start_paused = true)]
+async fn first_saves_that_race_with_the_return_of_their_region_make_one_session() {
+    for other in [AP, US] {
+        let (users, _) = Clients::new(STRICT, &[]).await;
+        users.until_saved(EU, "first").await;
+        // A gateway that is cut off does not know that its region is lost.
+        let births = [users.id(AP, None).await, users.id(other, None).await];
+        users.cut_off(AP);
+        until_passed(Duration::from_secs(15)).await;
+        users.reconnect(AP);
+        let save = async |from, name: &str, millis| {
+            until_passed(Duration::from_millis(millis)).await;
+            let request = users.request(
+                births[usize::from(from != AP)],
+                WriteOp::Put(Blob("{}".into())),
+            );
+            users
+                .regions
+                .service(from)
+                .write_named(named_write(name, request), &NoPermit)
+                .await
+        };
+        let race = async |number: u64| {
+            let (name, millis) = (format!("name-{number}"), number / 4 * 50);
+            let ends = join_all([
+                save(AP, &name, millis),
+                save(other, &name, millis + number % 4 * 100),
+            ])
+            .await;
+            let session = users.until_saved(EU, &name).await;
+            for saved in ends.into_iter().flatten() {
+                assert_eq!(saved.session, session, "{name}");
+            }
+        };
+        join_all((0..240).map(race)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_record_does_not_keep_other_names_from_being_bound_again() {
+    let (users, _) = Clients::new(NO_COPIES, &[]).await;
+    let mut sessions = Vec::new();
+    for number in 0..20 {
+        sessions.push(users.until_saved(EU, &format!("name-{number}")).await);
+    }
+    users.regions.damage(EU, |state| {
+        if let Some(record) = state.0.get_mut(&Key::Session(users.tenant, sessions[0])) {
+            *record = "unreadable".into();
+        }
+    });
+    users.regions.service(EU).hold_names();
+    users.regions.service(EU).bind_all_names().await.unwrap();
+    assert_eq!(users.until_saved(EU, "name-1").await, sessions[1]);
+}
