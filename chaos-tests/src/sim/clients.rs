@@ -26,6 +26,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::lab::{Endpoint, Lab, region};
+use super::large::often_large;
 use super::plan::rng;
 use super::record::{Change, Content, End, Op, Request};
 use parking_lot::Mutex;
@@ -453,9 +454,9 @@ pub(super) fn op(form: &Change) -> WriteOp {
     };
     let blob = |text: String| Blob(Bytes::from(text));
     match form {
-        Change::Create(Content { name, expires, .. }) => {
-            WriteOp::Create(blob(format!(r#"{{"name":"{name}"{}}}"#, times(expires))))
-        }
+        Change::Create(Content { name, expires, .. }) => WriteOp::Create(often_large(&blob(
+            format!(r#"{{"name":"{name}"{}}}"#, times(expires)),
+        ))),
         Change::Put(name, expires) => {
             WriteOp::Put(blob(format!(r#"{{"name":"{name}"{}}}"#, times(expires))))
         }

@@ -40,6 +40,7 @@ mod faults;
 mod files;
 mod heal;
 mod lab;
+mod large;
 mod ledger;
 mod links;
 mod machine;

@@ -268,7 +268,7 @@ impl Client {
     fn request(&self, ask: &ClientRequest, operation: &Operation) -> RequestBuilder {
         let name = self.document.name(ask.client, ask.number);
         let (method, mut body) = match ask.action {
-            Action::Create => (Method::POST, self.document.body(&name, ask.bytes)),
+            Action::Create => (Method::POST, self.document.first_body(&name, ask.bytes)),
             Action::Put | Action::PutIfMatch => (Method::PUT, self.document.body(&name, ask.bytes)),
             Action::Patch => (Method::PATCH, json!({"tags": [&name]})),
             Action::Renew => (Method::PATCH, json!({})),

@@ -4,6 +4,8 @@
 //! no client wrote. Cookies and local storage hold a secret: a prefix that is random for each run, then the name. The
 //! scan for secrets looks for the prefix.
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -15,6 +17,8 @@ use crate::history::Content;
 const PREFIX_LENGTH: usize = 20;
 /// Length of the text that separates the names of this run from those of other runs on the same cluster.
 const RUN_LENGTH: usize = 6;
+
+static CONSTANT: LazyLock<String> = LazyLock::new(|| filler("", 16 << 10));
 
 /// Creates and checks the documents of one run.
 #[derive(Clone, Debug)]
@@ -65,6 +69,16 @@ impl Document {
         })
     }
 
+    /// The same for a creation. One of ten also gets 16 KiB that no write changes, so its later versions are deltas.
+    #[must_use]
+    pub fn first_body(&self, name: &str, bytes: usize) -> Value {
+        let mut body = self.body(name, bytes);
+        if name.bytes().map(u32::from).sum::<u32>().is_multiple_of(10) {
+            body["constant"] = CONSTANT.as_str().into();
+        }
+        body
+    }
+
     /// The names of the writes whose values a document shows.
     ///
     /// # Errors
@@ -77,6 +91,9 @@ impl Document {
                 "the checksum {} does not match the document",
                 shown["checksum"]
             ));
+        }
+        if shown.get("constant").is_some_and(|text| *text != *CONSTANT) {
+            return Err("the constant part of the document has changed".to_owned());
         }
         let body = match shown["description"].as_str() {
             None | Some("") => None,

@@ -142,6 +142,34 @@ impl Sections {
         self.len() == 0
     }
 
+    /// Whether `other` seems to have half of this document's bytes: in equal fields, or by samples of the largest field.
+    #[must_use]
+    pub fn resembles(&self, other: &Self) -> bool {
+        const SAMPLES: usize = 8;
+        const SAMPLE_BYTES: usize = 64;
+        let pairs = || {
+            self.parts().filter_map(|(number, own, _)| {
+                Some((own, other.parts().find(|part| part.0 == number)?.1))
+            })
+        };
+        let equal: usize = pairs()
+            .filter(|(own, other)| own == other)
+            .map(|(own, _)| own.len())
+            .sum();
+        equal >= self.len() / 2
+            || pairs()
+                .max_by_key(|(own, _)| own.len())
+                .is_some_and(|(own, other)| {
+                    let samples = own
+                        .chunks((own.len() / SAMPLES).max(1))
+                        .filter_map(<[u8]>::first_chunk::<SAMPLE_BYTES>);
+                    samples
+                        .filter(|sample| memchr::memmem::find(other, *sample).is_some())
+                        .nth(SAMPLES / 2)
+                        .is_some()
+                })
+    }
+
     /// The bytes to store. Each section is copied once.
     ///
     /// # Panics

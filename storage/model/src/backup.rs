@@ -18,7 +18,9 @@ use crate::id::{ChunkId, RegionId, SessionId, SessionKey, TenantId, Version};
 use crate::limits::MAX_VALUE_BYTES;
 use crate::meta::history::BillingStart;
 use crate::shard::webhooks::WebhookBackup;
-use crate::shard::{Body, LedgerOrigin, LedgerPart, LedgerPosition, Location, SessionTransfer};
+use crate::shard::{
+    Body, DeltaBase, LedgerOrigin, LedgerPart, LedgerPosition, Location, SessionTransfer,
+};
 use crate::tenant::{ApiKey, KeyHash, Plans, Tenant};
 use crate::time::UnixMillis;
 
@@ -221,11 +223,18 @@ pub(crate) fn sealed_hash(
     let mut hasher = blake3::Hasher::new();
     hasher.update(&tenant.0.to_be_bytes());
     hasher.update(session.as_bytes());
-    let sealed = match body {
-        Body::Inline(body) => body,
-        Body::Chunked { manifest, .. } => manifest,
+    let (sealed, base) = match body {
+        Body::Delta {
+            base: DeltaBase::Sealed(base),
+            delta,
+        } => (delta, Some(base)),
+        Body::Inline(sealed)
+        | Body::Chunked {
+            manifest: sealed, ..
+        }
+        | Body::Delta { delta: sealed, .. } => (sealed, None),
     };
-    for part in [summary, sealed].into_iter().chain(chunks) {
+    for part in [summary, sealed].into_iter().chain(base).chain(chunks) {
         hasher.update(&part.0.len().to_le_bytes());
         hasher.update(&part.0);
     }

@@ -15,7 +15,7 @@ use model::id::{NodeId, RegionId, RequestId, SessionId, Slot, TenantId};
 use model::meta::TenantChange;
 use model::tenant::replication::{FailoverMode, ReplicationMode, SilentSuccessor};
 use model::tenant::service::Tenancy as _;
-use model::tenant::{Policy, ReplicationSettings};
+use model::tenant::{Policy, ReplicationSettings, Retention};
 use model::time::Clock as _;
 use rand::Rng as _;
 use rand::rngs::StdRng;
@@ -25,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::history::FIELD;
 use crate::sim::lab::{Endpoint, Lab};
+use crate::sim::large::often_large;
 
 /// The setting for copies of each tenant.
 pub(super) const TENANTS: [ReplicationMode; 3] = [
@@ -189,7 +190,13 @@ impl User {
             if_match: None,
             idempotency: None,
             want_document: self.dice.random_ratio(1, 2),
-            policy: Policy::default(),
+            policy: Policy {
+                retention: Retention {
+                    revisions: Some(2),
+                    ..Retention::NONE
+                },
+                ..Policy::default()
+            },
             options: Default::default(),
             scope: None,
         }
@@ -205,7 +212,7 @@ impl User {
             history.begin(session, tenant, mode);
             history.sent(session)
         };
-        let op = WriteOp::Create(body(mark));
+        let op = WriteOp::Create(often_large(&body(mark)));
         let request = self.request(tenant, session, op);
         if self.send(endpoint.clone(), request, Some(mark)).await {
             let mut shared = self.lab.regions.shared.lock();

@@ -14,10 +14,11 @@ use interface::VersionNote;
 use model::codec::{self, Blob};
 use model::id::{ChunkId, SessionKey, TenantId};
 use model::limits::{MAX_CHUNK_BYTES, MAX_CHUNKS, MAX_INLINE_BYTES};
-use model::shard::{self, Body, Content, TenantKeys};
+use model::shard::{self, Body, Content, DeltaBase, TenantKeys};
 use model::state::{Key, StateError, StateRead};
 use model::tagged::Added;
 
+use crate::encryption::delta::Base;
 use crate::encryption::keys::{KeyRing, SESSION_KEY_ID, SealingKey};
 use crate::encryption::pack::{self, Coding, Packed};
 use crate::encryption::seal::{self, Kind, OVERHEAD_BYTES, Owner, SealError, Sealer};
@@ -92,15 +93,19 @@ pub(crate) struct SealedDocument {
     pub(crate) chunks: Vec<Chunk>,
     /// The plain document, for the cache and the answer.
     pub(crate) sections: Sections,
+    /// The base for a delta of the next version.
+    pub(crate) base: Option<Base>,
 }
 
-/// Compresses and seals a document for a session, with the note of its version. `small`: see [`pack::pack`].
+/// Compresses and seals a document for a session, with the note of its version. `small`: see [`pack::pack`]. With a
+/// `base`, the body becomes a delta if that is small.
 pub(crate) fn seal_document(
     key: &SealingKey,
     SessionKey { tenant, session }: SessionKey,
     input: PreparedDocument,
     note: Option<&VersionNote>,
     small: Coding,
+    base: Option<Base>,
 ) -> SealedDocument {
     let owner = Owner::session(tenant, session);
     let summary = codec::encode(input.sections.summary());
@@ -108,28 +113,51 @@ pub(crate) fn seal_document(
     let summary = if summary.len() < LONG_SUMMARY_BYTES {
         pack::plain(summary)
     } else {
-        pack::pack(summary.into(), small)
+        pack::pack(summary, small)
     };
-    let packed = pack::pack(input.sections.encode(), small);
+
     let mut sealer = Sealer::new(&key.0, SESSION_KEY_ID, owner);
     let summary = sealer.seal(Kind::Summary, &summary);
     let note = note.map(|note| pack::plain(codec::encode(note)));
     let note = note.map(|note| Blob(sealer.seal(Kind::Note, &note)));
-    let (body, chunks) = if packed.bytes.len() + OVERHEAD_BYTES <= MAX_INLINE_BYTES {
+    let plain = Bytes::from(input.sections.encode());
+    let (body, chunks, base) = if let Some(delta) = base.as_ref().and_then(|base| base.pack(&plain))
+    {
+        let delta = Blob(sealer.seal(Kind::Delta, &delta));
         (
-            Body::Inline(Blob(sealer.seal(Kind::Body, &packed))),
+            Body::Delta {
+                base: DeltaBase::Current,
+                delta,
+            },
             Vec::new(),
+            base,
         )
     } else {
-        let (manifest, chunks) = cut_into_chunks(tenant, &packed);
-        let manifest = zeroize::Zeroizing::new(Vec::from(codec::encode(&manifest)));
-        let manifest = seal::seal(&key.0, Kind::Manifest, SESSION_KEY_ID, owner, &manifest);
-        let ids = chunks.iter().map(|chunk| chunk.id).collect();
-        let body = Body::Chunked {
-            manifest: Blob(manifest),
-            chunks: ids,
-        };
-        (body, chunks)
+        let packed = pack::pack(plain.clone(), small);
+        if packed.bytes.len() + OVERHEAD_BYTES <= MAX_INLINE_BYTES {
+            let body = sealer.seal(Kind::Body, &packed);
+            let base = Base::new(plain, &body);
+            (Body::Inline(Blob(body)), Vec::new(), Some(base))
+        } else {
+            let (manifest, chunks) = cut_into_chunks(tenant, &packed);
+            let manifest = zeroize::Zeroizing::new(Vec::from(codec::encode(&manifest)));
+            let manifest = Blob(seal::seal(
+                &key.0,
+                Kind::Manifest,
+                SESSION_KEY_ID,
+                owner,
+                &manifest,
+            ));
+            let ids = chunks.iter().map(|chunk| chunk.id).collect();
+            (
+                Body::Chunked {
+                    manifest,
+                    chunks: ids,
+                },
+                chunks,
+                None,
+            )
+        }
     };
     SealedDocument {
         content: Content {
@@ -143,6 +171,7 @@ pub(crate) fn seal_document(
         },
         chunks,
         sections: input.sections,
+        base,
     }
 }
 
@@ -181,6 +210,7 @@ pub(crate) fn open_body(
     let owner = Owner::session(tenant, session);
     let plain = match body {
         Body::Inline(blob) => open_inline(key, owner, blob)?,
+        Body::Delta { base, delta } => open_delta(key, owner, base, delta)?,
         Body::Chunked { manifest, .. } => {
             join_chunks(state, tenant, &open_manifest(key, owner, manifest)?)?
         }
@@ -198,6 +228,7 @@ pub(crate) fn check_body(
     let owner = Owner::session(tenant, session);
     match body {
         Body::Inline(blob) => open_inline(key, owner, blob).map(drop),
+        Body::Delta { base, delta } => open_delta(key, owner, base, delta).map(drop),
         Body::Chunked { manifest, .. } => {
             let manifest = open_manifest(key, owner, manifest)?;
             let is_there = |entry: &ChunkEntry| hashes.get(&entry.id) == Some(&entry.hash);
@@ -212,6 +243,30 @@ pub(crate) fn check_body(
 fn open_inline(key: &SealingKey, owner: Owner, sealed: &Blob) -> Result<Bytes, ContentError> {
     let packed = seal::open_packed(&key.0, Kind::Body, SESSION_KEY_ID, owner, &sealed.0)?;
     Ok(pack::unpack(packed).ok_or(SealError::Damaged)?)
+}
+
+/// Opens a whole body as the base of deltas.
+pub(crate) fn open_base(
+    key: &SealingKey,
+    owner: Owner,
+    sealed: &Blob,
+) -> Result<Base, ContentError> {
+    Ok(Base::new(open_inline(key, owner, sealed)?, &sealed.0))
+}
+
+fn open_delta(
+    key: &SealingKey,
+    owner: Owner,
+    base: &DeltaBase,
+    delta: &Blob,
+) -> Result<Bytes, ContentError> {
+    let DeltaBase::Sealed(base) = base else {
+        return Err(ContentError::Missing("a delta's base"));
+    };
+    let delta = seal::open_packed(&key.0, Kind::Delta, SESSION_KEY_ID, owner, &delta.0)?;
+    Ok(open_base(key, owner, base)?
+        .unpack(&delta)
+        .ok_or(SealError::Damaged)?)
 }
 
 fn open_manifest(key: &SealingKey, owner: Owner, sealed: &Blob) -> Result<Manifest, ContentError> {
@@ -321,7 +376,7 @@ mod tests {
         let key = key();
         let input = incompressible(5 * 1024 * 1024);
         let sections = input.sections.clone();
-        let prepared = seal_document(&key, SESSION, input, None, Coding::ZstdWithTables);
+        let prepared = seal_document(&key, SESSION, input, None, Coding::ZstdWithTables, None);
         assert!(prepared.chunks.len() >= 3);
         assert!(
             prepared
@@ -343,6 +398,7 @@ mod tests {
             incompressible(3 * 1024 * 1024),
             None,
             Coding::ZstdWithTables,
+            None,
         );
         let whole = stored(&prepared);
         let (first, second) = (prepared.chunks[0].id, prepared.chunks[1].id);
@@ -365,7 +421,7 @@ mod tests {
         let key = key();
         let body = br#"{"name":"very-secret-name","cookies":[{"name":"sid","value":"hunter2","domain":"a.b","path":"/"}]}"#;
         let input = document::create(&Bytes::from_static(body)).unwrap();
-        let prepared = seal_document(&key, SESSION, input, None, Coding::ZstdWithTables);
+        let prepared = seal_document(&key, SESSION, input, None, Coding::ZstdWithTables, None);
         let bytes = codec::encode(&prepared.content);
         for secret in [&b"hunter2"[..], b"very-secret-name", b"sid", b"a.b"] {
             assert!(!bytes.windows(secret.len()).any(|window| window == secret));

@@ -9,6 +9,7 @@
 //! | `key_rotation/` | `KeyRotation` replaces master keys and tenants' keys |
 
 pub(crate) mod content;
+pub(crate) mod delta;
 pub(crate) mod index_tokens;
 pub(crate) mod key_rotation;
 pub(crate) mod keys;

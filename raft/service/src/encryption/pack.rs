@@ -145,10 +145,11 @@ pub(crate) const fn plain(bytes: Bytes) -> Packed {
 
 /// Compresses content if that saves at least a sixteenth of it. `small`: the coding for small content, which the
 /// cluster's format must know.
-pub(crate) fn pack(content: Vec<u8>, small: Coding) -> Packed {
+pub(crate) fn pack(content: impl Into<Bytes>, small: Coding) -> Packed {
+    let content: Bytes = content.into();
     let plain_bytes = content.len();
     let coding = match plain_bytes {
-        0..MIN_COMPRESSED_BYTES => return plain(content.into()),
+        0..MIN_COMPRESSED_BYTES => return plain(content),
         MIN_COMPRESSED_BYTES..=MAX_WITH_DICTIONARY_BYTES => small,
         _ => Coding::Zstd,
     };
@@ -159,7 +160,7 @@ pub(crate) fn pack(content: Vec<u8>, small: Coding) -> Packed {
             coding,
             plain_bytes,
         },
-        None => plain(content.into()),
+        None => plain(content),
     }
 }
 

@@ -72,6 +72,8 @@ pub(crate) enum Kind {
     Note = 11,
     /// The API keys that have used a session.
     Activity = 12,
+    /// The difference between a document's sections and those of an earlier body.
+    Delta = 13,
     /// The name and the site in a session's event.
     EventDetails = 30,
     /// The URL and secret of a webhook endpoint.

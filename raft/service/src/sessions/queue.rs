@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
+use crate::encryption::delta::Base;
 use crate::sessions::cache::DecryptedDocument;
 
 /// Changes of one session that are proposed and have not ended, at most.
@@ -65,6 +66,8 @@ pub(crate) struct Pipelined {
     pub(crate) plain: Arc<DecryptedDocument>,
     /// Its sites then.
     pub(crate) sharing: Arc<SharingBase>,
+    /// The base for a delta then, if it is known.
+    pub(crate) delta_base: Option<Base>,
 }
 
 /// The queue of one session.
@@ -293,6 +296,7 @@ mod tests {
                 sections,
             }),
             sharing: Arc::default(),
+            delta_base: None,
         }
     }
 

@@ -129,7 +129,7 @@ impl FakeGroup {
     }
 
     /// Sets how far a node is from its leader, or a leader from its majority.
-    pub(super) fn set_round_trip(&self, node: NodeId, time: Duration) {
+    pub(crate) fn set_round_trip(&self, node: NodeId, time: Duration) {
         if let Some(replica) = self.state.lock().replicas.get_mut(&node) {
             replica.round_trip = time;
         }

@@ -2,6 +2,7 @@
 
 mod backup;
 mod by_name;
+mod deltas;
 mod erase;
 mod large;
 mod list;

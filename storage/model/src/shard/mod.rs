@@ -97,6 +97,7 @@ mod versions;
 pub mod webhooks;
 mod weight;
 mod write;
+mod write_target;
 mod write_totals;
 
 pub use activation_rights::{ActivationRights, GrantedRights, RightsRequest, RightsStep};
@@ -144,7 +145,7 @@ pub use outbox::{
     SinkEvent, SinkStream, refused_events,
 };
 pub use outcome::{Event, EventKind, Outcome, Rejection};
-pub use record::{Body, Content, Live, Record, RequestOutcome, Tombstone};
+pub use record::{Body, Content, DeltaBase, Live, Record, RequestOutcome, Tombstone};
 pub use redirects::pending_redirects;
 pub use remembered_requests::{RememberedRequest, RememberedRequests};
 pub use rename::Rename;

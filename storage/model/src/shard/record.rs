@@ -22,7 +22,7 @@ use crate::time::UnixMillis;
 /// Initial capacity for a record, in bytes, without its summary and the requests that it remembers.
 const FIELDS_BYTES: usize = 96;
 
-/// A stored body: encrypted, whole or in chunks.
+/// A stored body: encrypted; whole, in chunks, or as a delta.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Body {
     /// The whole encrypted body.
@@ -34,6 +34,24 @@ pub enum Body {
         /// The chunks that this body holds a reference to.
         chunks: Vec<ChunkId>,
     },
+    /// The encrypted difference to a whole body of the same session. Since format 15.
+    Delta {
+        /// That body.
+        base: DeltaBase,
+        /// The difference.
+        delta: Blob,
+    },
+}
+
+/// The base of a [`Body::Delta`].
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum DeltaBase {
+    /// The encrypted base itself. Readers, watches, moves, copies and backups get only this.
+    Sealed(Blob),
+    /// In a command: the [base](Body::into_base) of the version that the write replaces.
+    Current,
+    /// In the state: the base of the body in this slot.
+    Slot(u8),
 }
 
 impl Body {
@@ -41,15 +59,33 @@ impl Body {
     #[must_use]
     pub fn chunks(&self) -> &[ChunkId] {
         match self {
-            Self::Inline(_) => &[],
+            Self::Inline(_) | Self::Delta { .. } => &[],
             Self::Chunked { chunks, .. } => chunks,
         }
     }
 
-    /// The approximate size in bytes, without the chunks.
-    pub(super) fn weight(&self) -> usize {
+    /// The encrypted body on which a delta of the next version builds. So deltas never chain.
+    #[must_use]
+    pub fn into_base(self) -> Option<Blob> {
         match self {
-            Self::Inline(blob) => blob.0.len(),
+            Self::Inline(base)
+            | Self::Delta {
+                base: DeltaBase::Sealed(base),
+                ..
+            } => Some(base),
+            Self::Chunked { .. } | Self::Delta { .. } => None,
+        }
+    }
+
+    /// The approximate size in bytes, without the chunks.
+    #[must_use]
+    pub fn weight(&self) -> usize {
+        match self {
+            Self::Delta {
+                base: DeltaBase::Sealed(base),
+                delta,
+            } => base.0.len().saturating_add(delta.0.len()),
+            Self::Inline(blob) | Self::Delta { delta: blob, .. } => blob.0.len(),
             Self::Chunked { manifest, chunks } => {
                 let ids = chunks.len().saturating_mul(16);
                 manifest.0.len().saturating_add(ids)

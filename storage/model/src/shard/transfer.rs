@@ -202,7 +202,7 @@ fn all_of(
     live.index_tokens.clear();
     let key = state.get(&Key::WrappedKey(tenant, session))?;
     let session_key = SessionKey { tenant, session };
-    let body: Option<Body> = state::load(state, &live.body_place(session_key).0)?;
+    let body = live.body_place(session_key).find(state)?;
     let (Some(key), Some(body)) = (key, body) else {
         return Err(StateError::Damaged(
             "a session has no key or body".to_owned(),

@@ -11,102 +11,18 @@ use crate::calendar::{Day, MonthSet};
 use crate::codec::Blob;
 use crate::id::{RequestId, SessionId, SessionKey, TenantId, Version};
 use crate::shard::record::{Content, Live, Record, RequestOutcome};
-use crate::shard::sharing::{SharingState, SitesUpdate, UNSHARED, guard_of, placeholder};
+use crate::shard::sharing::{SharingState, UNSHARED, placeholder};
+use crate::shard::write_target::Target;
 use crate::shard::write_totals::WriteTotals;
 use crate::shard::{
-    Command, Event, EventKind, IdempotencyTag, Outcome, Rejection, RememberedRequest,
-    RememberedRequests, RequestTag, TenantCounters, Touch, activation_rights, activations,
-    blind_index, chunk, encryption_keys, expiry, idempotency, is_at_limit, replication, versions,
+    Command, Event, EventKind, IdempotencyTag, Outcome, Rejection, RememberedRequests, RequestTag,
+    TenantCounters, Touch, activation_rights, activations, blind_index, chunk, encryption_keys,
+    expiry, idempotency, is_at_limit, replication, versions,
 };
 use crate::state::{Key, StateError, StateRead, StateWrite};
 use crate::tagged::Added;
 use crate::tenant::{Policy, ReplicationKind};
 use crate::time::UnixMillis;
-
-/// The fields that the commands share.
-struct Target<'a> {
-    tenant: TenantId,
-    session: SessionId,
-    request: RequestTag,
-    idempotency: Option<&'a IdempotencyTag>,
-    /// Whether a write makes the session active in this month.
-    is_use: bool,
-    sites: Option<&'a SitesUpdate>,
-    now: UnixMillis,
-}
-
-impl<'a> Target<'a> {
-    /// The shared fields of a write command.
-    fn of(command: &'a Command, now: UnixMillis) -> Self {
-        if let Command::Rename(rename) = command {
-            return Self {
-                tenant: rename.key.tenant,
-                session: rename.key.session,
-                request: rename.request,
-                idempotency: None,
-                is_use: false,
-                sites: None,
-                now,
-            };
-        }
-        let (Command::Create {
-            tenant,
-            session,
-            request,
-            idempotency,
-            ..
-        }
-        | Command::Update {
-            tenant,
-            session,
-            request,
-            idempotency,
-            ..
-        }
-        | Command::Touch(Touch {
-            tenant,
-            session,
-            request,
-            idempotency,
-            ..
-        })
-        | Command::Delete {
-            tenant,
-            session,
-            request,
-            idempotency,
-            ..
-        }) = command
-        else {
-            unreachable!("only writes are sent here");
-        };
-        Self {
-            tenant: *tenant,
-            session: *session,
-            request: *request,
-            idempotency: idempotency.as_ref(),
-            is_use: true,
-            sites: guard_of(command).and_then(|guard| guard.update.as_ref()),
-            now,
-        }
-    }
-
-    /// Stores the write's site table. Its good versions must be known before older versions are dropped.
-    fn update_sites(&self, live: &mut Live) {
-        if let Some(update) = self.sites {
-            update.apply_to(live.sharing.get_or_insert_default());
-        }
-    }
-
-    /// The request as the session remembers it.
-    const fn remembered(&self, ending: RequestOutcome) -> RememberedRequest {
-        RememberedRequest {
-            id: self.request.id,
-            not_after: self.request.not_after,
-            outcome: ending,
-        }
-    }
-}
 
 pub(super) fn apply(
     state: &mut impl StateWrite,
@@ -351,7 +267,14 @@ fn update(
     }
     let key = SessionKey::new(target.tenant, target.session);
     target.update_sites(&mut live);
-    let released = versions::archive_current(state, key, &mut live, policy.retention, target.now)?;
+    let released = versions::archive_current(
+        state,
+        key,
+        &mut live,
+        &content.body,
+        policy.retention,
+        target.now,
+    )?;
     live.version = live.version.next();
     let total = totals.of(state, target.tenant, target.now)?;
     total
@@ -462,8 +385,9 @@ fn store(
     let record = Record::Live(live);
     record.put(state, key);
     if let Record::Live(mut live) = record {
+        let body = versions::with_base(state, key, &live, &content.body)?;
         live.forget_slots();
-        let kind = EventKind::Updated(Box::new(live), content.body.clone());
+        let kind = EventKind::Updated(Box::new(live), body);
         events.push(Event::new(tenant, session, version, kind));
     }
     Ok(Outcome::Written {

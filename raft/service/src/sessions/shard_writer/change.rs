@@ -10,7 +10,7 @@ use interface::{ExpiredSession, NameState, Refused, WriteOp};
 use model::codec::Blob;
 use model::format::Format;
 use model::id::{SessionKey, Version};
-use model::shard::{self, FeedPosition, Live, Record, SharingState};
+use model::shard::{self, BodyPlace, FeedPosition, Live, Record, SharingState};
 use model::tenant::ReplicationKind;
 use model::time::UnixMillis;
 
@@ -18,7 +18,9 @@ use super::merge::{Expiry, Merge, Merged};
 use super::sites::{NO_DOCUMENT, SiteWrite};
 use super::{Change, ChangeBase, ShardWriter, WriteJob};
 use crate::encryption::content::{self, ContentError};
+use crate::encryption::delta::Base;
 use crate::encryption::keys::SealingKey;
+use crate::encryption::seal::Owner;
 use crate::encryption::tenant_keys::tenant_keys;
 use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
@@ -67,7 +69,9 @@ impl ShardWriter {
             request: by,
             plain,
             sharing,
+            delta_base,
         } = pipelined;
+        let delta_base = delta_base.filter(|_| job.keeps_versions());
         if !matches!(&record, Some(Record::Live(live)) if job.fits_lock(live.sharing(), now)) {
             return Ok(None);
         }
@@ -103,6 +107,8 @@ impl ShardWriter {
             } else if is_equal && can_touch(&node) {
                 Some(unsealed(merged, sites, key, base))
             } else {
+                sites.delta_base =
+                    delta_base.filter(|_| sites.may_be_delta(&plain.sections, &merged));
                 Some(seal(merged, sites, key, session_key, base))
             }
         };
@@ -214,6 +220,9 @@ impl ShardWriter {
         let sharing = SharingBase::of(live.sharing(), &live.index_tokens);
         let mut sites = SiteWrite::new(job, sharing, version, expiry.is_expired, now);
         sites.check_base(live);
+        let stored = job
+            .keeps_versions()
+            .then(|| (view.clone(), live.body_place(session_key)));
         let work = move || -> Result<Change, TryError> {
             let mut merged = merge.change(&plain.sections, expiry);
             if keeps_expiry {
@@ -245,6 +254,9 @@ impl ShardWriter {
                     ..unsealed(merged, sites, key, base)
                 });
             }
+            let stored = stored.filter(|_| sites.may_be_delta(&plain.sections, &merged));
+            sites.delta_base =
+                stored.and_then(|(view, place)| load_base(&view, place, &key, session_key));
             Ok(seal(merged, sites, key, session_key, base))
         };
         match self.node.worker_threads.run(bytes, work).await? {
@@ -268,6 +280,16 @@ impl ShardWriter {
             Err(error) => Err(error),
         }
     }
+}
+
+/// The base of a stored body. If it is damaged, the write stores a whole body, which ends the damage.
+fn load_base(view: &View, place: BodyPlace, key: &SealingKey, of: SessionKey) -> Option<Base> {
+    content::open_base(
+        key,
+        Owner::session(of.tenant, of.session),
+        &place.load(view).ok()?.into_base()?,
+    )
+    .ok()
 }
 
 /// Whether the cluster knows writes without a body. In case of doubt the body is written, which is always right.
@@ -306,7 +328,15 @@ pub(super) fn seal(
     base: ChangeBase,
 ) -> Change {
     let (note, coding) = (sites.take_note(), sites.coding());
-    let sealed = content::seal_document(&key, session_key, merged.document, note.as_ref(), coding);
+    let sealed = content::seal_document(
+        &key,
+        session_key,
+        merged.document,
+        note.as_ref(),
+        coding,
+        sites.delta_base.take(),
+    );
+    sites.delta_base = sealed.base;
     let sections = sealed.sections;
     Change {
         plain: Arc::new(DecryptedDocument { key, sections }),

@@ -110,6 +110,11 @@ impl WriteJob<'_> {
         self.request.options.skip_unchanged
     }
 
+    /// Whether the tenant keeps older versions. If not, no base of a delta may keep what a save has removed.
+    fn keeps_versions(&self) -> bool {
+        self.request.policy.retention.revisions_kept() > 0
+    }
+
     /// Whether this is a save by name that no version permits (`If-None-Match: *`). An expired session gives way to it.
     fn only_creates(&self) -> bool {
         self.name.is_some_and(NameCheck::may_create)

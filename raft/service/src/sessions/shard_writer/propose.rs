@@ -135,6 +135,7 @@ impl ShardWriter {
                     request: request.id,
                     plain: Arc::clone(&plain),
                     sharing: Arc::new(sites.base),
+                    delta_base: sites.delta_base,
                 });
                 match content {
                     Some(content) if self.is_unbilled(job)? => Command::Rename(Box::new(Rename {

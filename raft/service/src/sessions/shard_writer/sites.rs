@@ -21,6 +21,7 @@ use model::time::UnixMillis;
 use super::WriteJob;
 use super::change::from_document_error;
 use super::merge::Merged;
+use crate::encryption::delta::{self, Base};
 use crate::encryption::index_tokens::of_end;
 use crate::encryption::keys::SealingKey;
 use crate::encryption::pack::Coding;
@@ -57,6 +58,8 @@ pub(crate) struct SiteWrite {
     has_note: bool,
     by: Option<Arc<Actor>>,
     changed: Vec<String>,
+    /// The base for a delta of the document. After the document is sealed, that for the next one.
+    pub(super) delta_base: Option<Base>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -162,6 +165,7 @@ impl SiteWrite {
             has_note: false,
             by: job.request.options.by.clone(),
             changed: Vec::new(),
+            delta_base: None,
         })
     }
 
@@ -182,6 +186,12 @@ impl SiteWrite {
         } else {
             Coding::ZstdWithDictionary
         }
+    }
+
+    /// Whether the shard's format knows deltas, and one for this change may be small.
+    pub(super) fn may_be_delta(&self, stored: &Sections, merged: &Merged) -> bool {
+        let saved = &merged.document.sections;
+        self.has_note && delta::DOCUMENT_BYTES.contains(&saved.len()) && saved.resembles(stored)
     }
 
     /// The guard of the write's command. It takes the sealed table.

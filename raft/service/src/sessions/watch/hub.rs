@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use model::id::{GroupId, SessionKey, Version};
-use model::shard::{Body, Event, EventKind};
+use model::shard::{Event, EventKind};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
@@ -112,11 +112,12 @@ fn weight(event: &Event) -> usize {
     let EventKind::Updated(live, body) = &event.kind else {
         return EVENT_BYTES;
     };
-    let body = match body {
-        Body::Inline(blob) => blob.0.len(),
-        Body::Chunked { manifest, chunks } => manifest.0.len() + chunks.len() * 16,
-    };
-    EVENT_BYTES + live.summary.0.len() + live.remembered.weight() + live.sharing_weight() + body
+
+    EVENT_BYTES
+        + live.summary.0.len()
+        + live.remembered.weight()
+        + live.sharing_weight()
+        + body.weight()
 }
 
 /// The changes and watchers of all groups on this node.
@@ -332,7 +333,7 @@ mod tests {
 
     /// An event with a body of this many bytes.
     fn written(revision: u64, bytes: usize) -> Event {
-        let body = Body::Inline(Blob(vec![0; bytes].into()));
+        let body = model::shard::Body::Inline(Blob(vec![0; bytes].into()));
         let live = Live {
             home: RegionId::new(1).unwrap(),
             version: version(revision),

@@ -39,7 +39,7 @@ pub(super) fn take_lost_content(
     now: UnixMillis,
     events: &mut Vec<Event>,
 ) -> Result<(), StateError> {
-    let released = versions::archive_current(state, key, &mut live, policy.retention, now)?;
+    let released = versions::archive_current(state, key, &mut live, body, policy.retention, now)?;
     chunk::add_references(state, body.chunks())?;
     released.apply(state, key.tenant)?;
     write::cancel_expiry(state, key.tenant, key.session, live.expires);

@@ -2,12 +2,12 @@
 //! (`revision.rs`). A function that is given a record leaves it to the caller to store it.
 
 use super::list::{self, EarlyRows, Listed};
-use super::{MAX_OLDER_VERSIONS, keep};
+use super::{BodyPlace, MAX_OLDER_VERSIONS, keep};
 use crate::codec;
 use crate::format::Format;
 use crate::id::{ChunkId, SessionKey, TenantId, Version};
 use crate::shard::retained::{RetainedChange, Trimmed};
-use crate::shard::{Body, Live, Record, Revision, chunk, revision};
+use crate::shard::{Body, DeltaBase, Live, Record, Revision, chunk, revision};
 use crate::state::{StateError, StateWrite};
 use crate::tenant::Retention;
 use crate::time::UnixMillis;
@@ -70,15 +70,22 @@ impl Edit {
         Ok(edit)
     }
 
-    /// The slot of a dropped version, or else the lowest unused one.
-    fn free_slot(&self) -> Result<u8, StateError> {
-        let is_free = |slot: &u8| self.older.iter().all(|listed| listed.slot != Some(*slot));
-        let dropped = self.dropped.iter().find_map(|listed| listed.slot);
+    fn is_needed(&self, slot: u8) -> bool {
+        self.older
+            .iter()
+            .flat_map(Listed::slots)
+            .any(|needed| needed == slot)
+    }
+
+    /// A slot for a body with this base: that of a dropped version, or else the lowest unused one.
+    fn free_slot(&self, base: Option<u8>) -> Result<u8, StateError> {
+        let is_free = |slot: &u8| Some(*slot) != base && !self.is_needed(*slot);
+        let dropped = self.dropped.iter().flat_map(Listed::slots).find(is_free);
         let slot = dropped.or_else(|| (0..=u8::MAX).find(is_free));
         slot.ok_or_else(|| StateError::Damaged("a session lists too many versions".to_owned()))
     }
 
-    /// Deletes the dropped bodies, but for the one that the current body replaces.
+    /// Deletes the dropped bodies and their bases, but for those whose slots another version needs.
     fn delete_dropped(
         &self,
         state: &mut impl StateWrite,
@@ -87,8 +94,13 @@ impl Edit {
         let mut chunks = Vec::new();
         for listed in &self.dropped {
             chunks.extend(listed.chunks(state, self.key)?);
-            if listed.slot != Some(live.versions().slot) {
+            if listed.slot.is_none() {
                 state.delete(listed.place(self.key).0);
+            }
+            for slot in listed.slots() {
+                if live.versions().slots().all(|current| current != slot) && !self.is_needed(slot) {
+                    state.delete(BodyPlace::of_slot(self.key, slot).0);
+                }
             }
         }
         let retained = RetainedChange {
@@ -113,12 +125,13 @@ fn writes_rows(state: &impl StateWrite) -> bool {
     state.format() < Format::VERSION_LISTS
 }
 
-/// Keeps the current version as an older one if the plan says so, drops the surplus, and chooses the slot for
-/// [`put_body`].
+/// Keeps the current version as an older one if the plan says so, drops the surplus, and chooses the slot in which
+/// [`put_body`] stores `next`.
 pub(in crate::shard) fn archive_current(
     state: &mut impl StateWrite,
     key: SessionKey,
     live: &mut Live,
+    next: &Body,
     retention: Retention,
     now: UnixMillis,
 ) -> Result<Released, StateError> {
@@ -127,7 +140,16 @@ pub(in crate::shard) fn archive_current(
             .map(Released::of_chunks);
     }
     let equal_versions = std::mem::take(&mut live.equal_versions).0;
-    if retention.revisions_kept() == 0 && live.revisions == 0 {
+    let current = live.versions();
+    let base = matches!(
+        next,
+        Body::Delta {
+            base: DeltaBase::Current,
+            ..
+        }
+    )
+    .then(|| current.base.unwrap_or(current.slot));
+    if retention.revisions_kept() == 0 && live.revisions == 0 && base.or(current.base).is_none() {
         return revision::body_chunks(state, key, live).map(Released::of_chunks);
     }
     let mut edit = Edit::open(state, key, live)?;
@@ -135,6 +157,7 @@ pub(in crate::shard) fn archive_current(
     edit.older.push(Listed {
         version: live.version,
         slot: Some(versions.slot),
+        base: versions.base,
         written: live.updated,
         replaced: now,
         plain_bytes: live.plain_bytes,
@@ -144,8 +167,8 @@ pub(in crate::shard) fn archive_current(
         note: versions.note.take(),
     });
     edit.dropped = keep::take_surplus(&mut edit.older, live, retention, now);
-    let slot = edit.free_slot()?;
-    live.edit_versions(|versions| versions.slot = slot);
+    let slot = edit.free_slot(base)?;
+    live.edit_versions(|versions| (versions.slot, versions.base) = (slot, base));
     edit.finish(state, live, EarlyRows::Stay)
 }
 
@@ -188,21 +211,30 @@ pub(in crate::shard) fn put_body(
     live: &Live,
     body: &Body,
 ) {
-    state.put(live.body_place(key).0, encode(body));
+    let stored = match (body, live.versions().base) {
+        (Body::Delta { delta, .. }, Some(slot)) => encode(&Body::Delta {
+            base: DeltaBase::Slot(slot),
+            delta: delta.clone(),
+        }),
+        _ => encode(body),
+    };
+    state.put(live.body_place(key).0, stored);
 }
 
 fn encode(body: &Body) -> bytes::Bytes {
     codec::encode_with_capacity(body, body.weight().saturating_add(16))
 }
 
-/// Removes the current body with its references to chunks.
+/// Removes the current body with its base and its references to chunks. No older version may stay.
 pub(in crate::shard) fn release_body(
     state: &mut impl StateWrite,
     key: SessionKey,
     live: &Live,
 ) -> Result<(), StateError> {
     let chunks = revision::body_chunks(state, key, live)?;
-    state.delete(live.body_place(key).0);
+    for slot in live.versions().slots() {
+        state.delete(BodyPlace::of_slot(key, slot).0);
+    }
     chunk::remove_references(state, &chunks)
 }
 

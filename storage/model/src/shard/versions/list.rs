@@ -28,6 +28,8 @@ pub(super) struct Listed {
     pub(super) version: Version,
     /// `None` for a body that an earlier format has stored as [`Key::RevisionBody`].
     pub(super) slot: Option<u8>,
+    /// The slot of its base, if it is a delta that shares one.
+    pub(super) base: Option<u8>,
     pub(super) written: UnixMillis,
     pub(super) replaced: UnixMillis,
     pub(super) plain_bytes: u64,
@@ -40,13 +42,14 @@ pub(super) struct Listed {
 
 tagged_fields!(Listed {
     1: version, 2: slot, 3: written, 4: replaced, 5: plain_bytes
-} optional { 6: until, 7: has_chunks, 8: equal_versions, 9: note });
+} optional { 6: until, 7: has_chunks, 8: equal_versions, 9: note, 10: base });
 
 impl Listed {
     pub(super) fn of(version: Version, revision: Revision, slot: Option<u8>) -> Self {
         Self {
             version,
             slot,
+            base: None,
             written: revision.written,
             replaced: revision.replaced,
             plain_bytes: revision.plain_bytes,
@@ -74,6 +77,11 @@ impl Listed {
             Some(slot) => BodyPlace::of_slot(key, slot),
             None => BodyPlace(Key::RevisionBody(key.tenant, key.session, self.version)),
         }
+    }
+
+    /// The slots that it needs.
+    pub(super) fn slots(&self) -> impl Iterator<Item = u8> + use<> {
+        self.slot.into_iter().chain(self.base)
     }
 
     /// The body is read only if it has chunks.
@@ -218,6 +226,16 @@ pub(in crate::shard) fn checked_rows(key: SessionKey, live: &Live) -> (Vec<Key>,
         assert!(versions.retained.is_some_and(|at| at <= listed.rank(live)));
         assert!(listed.until.is_none() || versions.due.is_some());
         assert_eq!(u32::try_from(older.len()), Ok(live.revisions));
+    }
+    for base in older
+        .iter()
+        .filter_map(|listed| listed.base)
+        .chain(versions.base)
+    {
+        let base = BodyPlace::of_slot(key, base).0;
+        if !keys.contains(&base) {
+            keys.push(base);
+        }
     }
     keys.extend(versions.due.map(|at| due_key(key, at)));
     keys.extend(versions.retained.map(|at| retained_key(key, at)));

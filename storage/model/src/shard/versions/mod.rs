@@ -12,7 +12,8 @@
 //! | `list.rs` | the list in the record, and its two rows |
 //!
 //! Invariants:
-//! - V-1: Each stored body belongs to exactly one version in its session's record or rows. Bodies never move.
+//! - V-1: Each stored body belongs to one version in its session's record or rows, or is the base of their deltas. Bodies
+//!   never move.
 //! - V-2: A list's `Due` row and its `Retained` row may be too early, but not too late.
 //! - V-3: Slots have a meaning only in the view from which the record was read. They never leave the shard.
 
@@ -30,7 +31,7 @@ pub(super) use list::WHOLE_LIST;
 #[cfg(test)]
 pub(super) use list::checked_rows;
 pub use read::{BodyPlace, StoredVersion, current_body, revisions, stored_versions};
-pub(super) use read::{find_older, older_for_transfer};
+pub(super) use read::{find_older, older_for_transfer, with_base};
 
 use crate::codec::Blob;
 use crate::shard::Live;
@@ -44,6 +45,8 @@ pub struct Versions {
     note: Option<Blob>,
     /// The slot of the current body.
     slot: u8,
+    /// The slot of its base, if it is a delta that shares one.
+    base: Option<u8>,
     /// The encoded list of older versions, if there are any. A plain read does not decode it.
     older: Option<Blob>,
     /// The time in the list's `Due` row.
@@ -52,12 +55,20 @@ pub struct Versions {
     retained: Option<UnixMillis>,
 }
 
-tagged_fields!(Versions {} optional { 1: note, 2: slot, 3: older, 4: due, 5: retained });
+tagged_fields!(Versions {} optional { 1: note, 2: slot, 3: older, 4: due, 5: retained, 6: base });
+
+impl Versions {
+    /// The slots that the current version needs.
+    fn slots(&self) -> impl Iterator<Item = u8> + use<> {
+        [self.slot].into_iter().chain(self.base)
+    }
+}
 
 /// The versions of a record that stores nothing about them.
 static UNLISTED: Versions = Versions {
     note: None,
     slot: 0,
+    base: None,
     older: None,
     due: None,
     retained: None,
@@ -85,7 +96,7 @@ impl Live {
     /// Drops slots and list from a record that leaves its shard or outlives its view. The note stays.
     pub fn forget_slots(&mut self) {
         if self.versions.is_some() {
-            self.edit_versions(|versions| versions.slot = 0);
+            self.edit_versions(|versions| (versions.slot, versions.base) = (0, None));
             self.forget_list();
         }
     }

@@ -4,11 +4,11 @@
 
 use super::MAX_OLDER_VERSIONS;
 use super::list::{self, Listed};
-use crate::codec::Blob;
+use crate::codec::{self, Blob};
 use crate::id::{ChunkId, SessionKey, Version};
 use crate::limits::{MAX_CHUNK_BYTES, MAX_MOVED_REVISIONS_BYTES};
-use crate::shard::{Body, EqualVersions, Live, Record, Revision, revision};
-use crate::state::{self, Key, StateError, StateRead};
+use crate::shard::{Body, DeltaBase, EqualVersions, Live, Record, Revision, revision};
+use crate::state::{Key, StateError, StateRead};
 use crate::time::UnixMillis;
 
 /// Where a body is stored, in the view from which its record was read.
@@ -29,17 +29,42 @@ impl BodyPlace {
     /// # Errors
     /// When the state cannot be read, or lacks the body.
     pub fn load(self, state: &impl StateRead) -> Result<Body, StateError> {
-        let body = state::load(state, &self.0)?;
-        body.ok_or_else(|| StateError::Damaged("a session has no body".to_owned()))
+        self.find(state)?
+            .ok_or_else(|| StateError::Damaged("a session has no body".to_owned()))
+    }
+
+    /// The body, if it is stored. A delta gets its base.
+    pub(in crate::shard) fn find(self, state: &impl StateRead) -> Result<Option<Body>, StateError> {
+        let mut body = self.as_stored(state)?;
+        if let Some(Body::Delta { base, .. }) = &mut body
+            && let DeltaBase::Slot(slot) = *base
+            && let Key::Body(tenant, session) | Key::BodySlot(tenant, session, _) = self.0
+        {
+            let sealed = Self::of_slot(SessionKey::new(tenant, session), slot)
+                .as_stored(state)?
+                .and_then(Body::into_base);
+            *base = DeltaBase::Sealed(
+                sealed.ok_or_else(|| StateError::Damaged("a delta has no base".to_owned()))?,
+            );
+        }
+        Ok(body)
+    }
+
+    fn as_stored(self, state: &impl StateRead) -> Result<Option<Body>, StateError> {
+        Ok(state
+            .get(&self.0)?
+            .as_ref()
+            .map(codec::decode_shared)
+            .transpose()?)
     }
 
     pub(in crate::shard) fn chunks(
         self,
         state: &impl StateRead,
     ) -> Result<Vec<ChunkId>, StateError> {
-        Ok(match state::load(state, &self.0)? {
+        Ok(match self.as_stored(state)? {
             Some(Body::Chunked { chunks, .. }) => chunks,
-            Some(Body::Inline(_)) | None => Vec::new(),
+            Some(Body::Inline(_) | Body::Delta { .. }) | None => Vec::new(),
         })
     }
 }
@@ -148,8 +173,28 @@ pub fn stored_versions(
 pub fn current_body(state: &impl StateRead, key: SessionKey) -> Result<Option<Body>, StateError> {
     let mut record = Record::load(state, key.tenant, key.session)?;
     match record.as_mut().and_then(Record::content_mut) {
-        Some(live) => state::load(state, &live.body_place(key).0),
+        Some(live) => live.body_place(key).find(state),
         None => Ok(None),
+    }
+}
+
+/// The body that a command has just stored, as watches get it. They may open it after its base has left the state.
+pub(in crate::shard) fn with_base(
+    state: &impl StateRead,
+    key: SessionKey,
+    live: &Live,
+    body: &Body,
+) -> Result<Body, StateError> {
+    if matches!(
+        body,
+        Body::Delta {
+            base: DeltaBase::Current,
+            ..
+        }
+    ) {
+        live.body_place(key).load(state)
+    } else {
+        Ok(body.clone())
     }
 }
 
@@ -196,8 +241,9 @@ pub(in crate::shard) fn older_for_transfer(
     candidates.sort_by_key(|listed| listed.is_good(live));
     let (mut taken, mut room) = (Vec::new(), MAX_MOVED_REVISIONS_BYTES);
     for listed in candidates.into_iter().rev() {
-        let body: Option<Body> = state::load(state, &listed.place(key).0)?;
-        let Some(body) = body else { break };
+        let Some(body) = listed.place(key).find(state)? else {
+            break;
+        };
         let mut bytes = body.weight().saturating_add(listed.note_bytes());
         if live.moving.is_some() && !listed.is_good(live) {
             // The session's writes wait until these chunks are sent. Those of good versions are sent ahead.

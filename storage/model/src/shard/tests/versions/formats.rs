@@ -13,7 +13,7 @@ use crate::calendar::Day;
 use crate::id::ShardId;
 use crate::tenant::ReplicationKind;
 
-const SEEDS: u64 = 10;
+const SEEDS: u64 = 30;
 const STEPS: u8 = 100;
 
 fn region(index: usize) -> RegionId {
@@ -114,10 +114,18 @@ impl World {
         }
         let text = Blob(dice.to_vec().into());
         let has_lists = shard.format >= Format::VERSION_LISTS;
-        let content = Content {
+        // Format 14 stands in for the expected bodies: there, each delta has its own base.
+        let base = current_body(&shard.state, SessionKey::new(TENANT, id))
+            .expect("reads")
+            .and_then(Body::into_base);
+        let mut content = Content {
             note: Added(has_lists.then(|| text.clone())),
-            body: match dice[6] % 12 {
-                chunk @ 0..3 => Body::Chunked {
+            body: match (dice[6] % 12, base) {
+                (5.., Some(base)) => Body::Delta {
+                    base: DeltaBase::Sealed(base),
+                    delta: text,
+                },
+                (chunk @ 0..3, _) => Body::Chunked {
                     manifest: text,
                     chunks: vec![ChunkId([chunk; 16])],
                 },
@@ -131,6 +139,9 @@ impl World {
         let is_good = self.keeps_more && has_lists && dice[9] < 30;
         let good = is_good.then(|| vec![shard.live(id).version.next()]);
         self.good.extend(is_good.then(|| content.body.clone()));
+        if has_lists && let Body::Delta { base, .. } = &mut content.body {
+            *base = DeltaBase::Current;
+        }
         let command = shard.save_command(id, content, policy, good);
         self.run(at, command);
     }
@@ -218,7 +229,9 @@ impl World {
 
 /// Each note of these histories has the bytes of its body.
 fn assert_note_belongs_to(note: Option<&Blob>, body: &Body) {
-    let (Body::Inline(text) | Body::Chunked { manifest: text, .. }) = body;
+    let (Body::Inline(text)
+    | Body::Chunked { manifest: text, .. }
+    | Body::Delta { delta: text, .. }) = body;
     assert!(note.is_none_or(|note| note == text));
 }
 
