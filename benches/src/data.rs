@@ -307,8 +307,15 @@ impl Generator {
         let micros = self.rng.random_range(0..1_000_000);
         let (http_only, secure) = (self.rng.random_bool(0.4), self.rng.random_bool(0.8));
         let same = self.pick(&["Lax", "Lax", "None", "Strict"]);
+        let (mut dot, mut secure, mut expires) = (".", secure, format!("{expires}.{micros:06}"));
+        if self.is_playwright {
+            // A browser keeps only cookies that follow its rules, and JavaScript prints the shortest number.
+            secure |= same == "None" || name.starts_with("__");
+            dot = if name.starts_with("__Host-") { "" } else { dot };
+            expires.truncate(expires.trim_end_matches('0').trim_end_matches('.').len());
+        }
         self.add(format_args!(
-            "\",\"domain\":\".{site}\",\"path\":\"/\",\"expires\":{expires}.{micros:06},\"httpOnly\":{http_only},\"secure\":{secure},\"sameSite\":\"{same}\"}}"
+            "\",\"domain\":\"{dot}{site}\",\"path\":\"/\",\"expires\":{expires},\"httpOnly\":{http_only},\"secure\":{secure},\"sameSite\":\"{same}\"}}"
         ));
     }
 

@@ -6,14 +6,22 @@
 //! own, because `tests/chaos/cost` counts by thread. Documents, times and ids are the same in each run; keys and nonces
 //! are not.
 
+use std::hint::black_box;
+use std::ops::Range;
 use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use interface::{NoPermit, ReadRequest, Sessions as _, WriteOp, WriteRequest};
+use document::forms::{self, Form, Output};
+use interface::{
+    NamedRead, NamedSessions as _, NamedWrite, NoPermit, ReadReply, ReadRequest, Sessions as _,
+    WriteOp, WriteRequest,
+};
 use model::codec::Blob;
 use model::id::{RequestId, SessionId, SessionKey, Slot, TenantId};
+use model::name::SessionName;
 use model::time::Clock as _;
+use rand::distr::{Alphanumeric, SampleString as _};
 use rand::{Rng, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
@@ -41,23 +49,110 @@ fn main() {
         session.write(DOCUMENTS);
         session.read(1);
     }
-    write_each(&mut sessions, writes);
+    let mut login = Login::new(&region);
+    login.save(DOCUMENTS);
+    login.load(1);
+    let [empty, usual] = &mut sessions;
+    on_new_thread(|| {
+        empty.write(writes);
+        on_new_thread(|| {
+            usual.write(writes);
+            on_new_thread(|| {
+                usual.read(writes);
+                on_new_thread(|| {
+                    login.save(writes);
+                    on_new_thread(|| login.load(writes));
+                });
+            });
+        });
+    });
 }
 
-/// Writes each session on a thread of its own, and reads the last one as often on another. All threads live until the
-/// last one is done, so that no thread id is used twice.
-fn write_each(sessions: &mut [Session<'_>], writes: usize) {
-    if let Some((first, others)) = sessions.split_first_mut() {
-        thread::scope(|scope| {
-            scope.spawn(|| {
-                first.write(writes);
-                write_each(others, writes);
-                if others.is_empty() {
-                    thread::scope(|scope| {
-                        scope.spawn(|| first.read(writes));
-                    });
-                }
-            });
+/// Each thread lives until the later ones are done, so that no thread id is used twice.
+fn on_new_thread(work: impl FnOnce() + Send) {
+    thread::scope(|scope| {
+        scope.spawn(work);
+    });
+}
+
+/// A login of 64 KiB with a name. Each save changes three of its cookies.
+struct Login<'a> {
+    region: &'a FakeRegion,
+    name: SessionName,
+    states: Vec<Bytes>,
+    saved: usize,
+}
+
+impl<'a> Login<'a> {
+    fn new(region: &'a FakeRegion) -> Self {
+        let mut random = ChaCha8Rng::seed_from_u64(1);
+        let mut text = || Alphanumeric.sample_string(&mut random, 60);
+        let entries: Vec<_> = (0..440).map(|number| json!({"name": format!("key-{number}"), "value": json!({"id": text(), "seen": true, "kind": "message"}).to_string()})).collect();
+        let entries = json!(entries);
+        let mut cookies = |numbers: Range<u8>| {
+            numbers.map(|number| format!(r#"{{"name":"cookie-{number}","value":"{}","domain":".site.example","path":"/","expires":-1,"httpOnly":true,"secure":true,"sameSite":"Lax"}}"#, text())).collect::<Vec<_>>().join(",")
+        };
+        let same = cookies(3..20);
+        let states = (0..DOCUMENTS).map(|_| format!(r#"{{"cookies":[{},{same}],"origins":[{{"origin":"https://site.example","localStorage":{entries}}}]}}"#, cookies(0..3)).into());
+        Self {
+            region,
+            name: "shop".parse().expect("it is a name"),
+            states: states.collect(),
+            saved: 0,
+        }
+    }
+
+    fn save(&mut self, saves: usize) {
+        runtime().block_on(async {
+            for _ in 0..saves {
+                let imported =
+                    forms::import(&self.states[self.saved % DOCUMENTS], Some(Form::Playwright));
+                let op = WriteOp::Put(Blob(imported.expect("it is a state").body));
+                let key = SessionKey::new(
+                    TenantId::DEFAULT,
+                    SessionId::new(self.region.region(), Slot::wrapping(6), [0; 16]),
+                );
+                let id = RequestId((self.saved as u128).to_be_bytes());
+                let mut request =
+                    WriteRequest::new(key, id, self.region.clock.now().plus(REPEATABLE), op);
+                (request.want_document, request.options.replaces_login) = (true, true);
+                request.policy.retention.revisions = Some(5);
+                let write = NamedWrite {
+                    name: self.name.clone(),
+                    request,
+                    may_create: true,
+                    is_repeat: false,
+                    if_match: Vec::new(),
+                    only: None,
+                };
+                let written = self.region.service(1).write_named(write, &NoPermit).await;
+                written.expect("a region in memory takes every write");
+                self.region.clock.advance(PAUSE);
+                self.saved += 1;
+            }
+        });
+    }
+
+    fn load(&self, loads: usize) {
+        runtime().block_on(async {
+            for _ in 0..loads {
+                let read = NamedRead {
+                    name: self.name.clone(),
+                    request: ReadRequest::new(TenantId::DEFAULT, SessionId::FIRST, READ_TIMEOUT),
+                    seen: Vec::new(),
+                    known: Vec::new(),
+                    only: None,
+                };
+                let Ok((_, ReadReply::Found { stored, .. })) =
+                    self.region.service(1).read_named(read, &NoPermit).await
+                else {
+                    unreachable!("a region in memory answers every read");
+                };
+                black_box(
+                    forms::export(&stored.sections, Output::Playwright(None))
+                        .expect("it was a state"),
+                );
+            }
         });
     }
 }
@@ -126,7 +221,7 @@ fn runtime() -> tokio::runtime::Runtime {
 /// A document with this many cookies and a random name.
 fn document(cookies: u8, random: &mut impl Rng) -> Blob {
     let mut text = |length: usize| -> String {
-        let letters = (0..length).map(|_| char::from(random.sample(rand::distr::Alphanumeric)));
+        let letters = (0..length).map(|_| char::from(random.sample(Alphanumeric)));
         letters.collect()
     };
     let name = text(12);

@@ -46,6 +46,13 @@ pub(super) async fn read_as(call: &Call, view: View) -> Result<Response, ApiErro
     let known = known
         .into_iter()
         .find(|tag| tag.version == version && call.is_own(tag));
+    if found
+        .stored
+        .as_ref()
+        .is_ok_and(|stored| stored.lacks_answer)
+    {
+        append_warning(&mut found.headers, LACKS_ANSWER);
+    }
     let stored = match found.stored {
         Ok(stored) if known.is_none() && none_match != Some(Condition::Any) => stored,
         Ok(_) | Err(_) => {
@@ -65,9 +72,7 @@ pub(super) async fn read_as(call: &Call, view: View) -> Result<Response, ApiErro
             return Ok(response);
         }
     };
-    if stored.lacks_answer {
-        append_warning(&mut found.headers, LACKS_ANSWER);
-    }
+
     let answer = view.answer(call, *stored, found.headers).await?;
     call.note_use(call.session()?, UseKind::Read);
     answer.send(call).await
@@ -147,7 +152,8 @@ pub(super) async fn fetch(call: &Call, address: Address, known: &[Tag]) -> Resul
     };
     let mut found = Found {
         stored,
-        headers: HeaderMap::new(),
+        // The capacity includes the headers that `Answer::send` and the server add later.
+        headers: HeaderMap::with_capacity(12),
     };
     if let Some(seen) = seen.version(session)
         && found.version() < seen

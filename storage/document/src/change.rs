@@ -53,6 +53,9 @@ impl From<Sections> for PreparedDocument {
 impl PreparedDocument {
     /// Gives the session the name by which it is addressed, or removes it. Later changes of the document keep it.
     pub fn set_unique_name(&mut self, name: Option<SessionName>) {
+        if self.summary.unique_name == name {
+            return;
+        }
         self.sections.summary_mut().unique_name = name;
         self.summary = Arc::clone(&self.sections.summary);
     }
@@ -73,7 +76,10 @@ pub fn create(body: &Bytes) -> Result<PreparedDocument, DocumentError> {
 /// # Errors
 /// As [`create`], and when the document would become too large.
 pub fn put(current: &Sections, body: &Bytes) -> Result<PreparedDocument, DocumentError> {
-    replace_from(current.clone(), Parsed::read(body, BodyOrigin::Client)?)
+    replace_from(
+        current.clone(),
+        Parsed::read_beside(body, BodyOrigin::Client, Some(current))?,
+    )
 }
 
 /// The document after a JSON merge patch (RFC 7396). Fields that the server generates (id, checksum, schema, version,

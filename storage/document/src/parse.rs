@@ -15,7 +15,7 @@ use super::compact::{part, push_raw};
 use super::error::DocumentError;
 use super::field::Field;
 use super::members::{begin_member, end_object, push_key};
-use super::sections::Part;
+use super::sections::{Part, Sections};
 use super::site::{CookieFields, CookieTallies, Tallies, TallyCache, read_origins};
 use super::token::{Kind, Raw, ReaderPosition};
 use super::tokenizer::Reader;
@@ -98,10 +98,24 @@ impl Parsed {
     /// When it is not JSON, a client's body has only unknown fields, or a field that cannot be encrypted has a wrong
     /// type.
     pub(crate) fn read(body: &Bytes, origin: BodyOrigin) -> Result<Self, DocumentError> {
-        Self::read_fields(body, origin).map_err(|error| body_errors::explain_malformed(body, error))
+        Self::read_beside(body, origin, None)
     }
 
-    fn read_fields(body: &Bytes, origin: BodyOrigin) -> Result<Self, DocumentError> {
+    /// The same for a body that changes `stored`. Origins that it repeats are compared, and not parsed again.
+    pub(crate) fn read_beside(
+        body: &Bytes,
+        origin: BodyOrigin,
+        stored: Option<&Sections>,
+    ) -> Result<Self, DocumentError> {
+        Self::read_fields(body, origin, stored)
+            .map_err(|error| body_errors::explain_malformed(body, error))
+    }
+
+    fn read_fields(
+        body: &Bytes,
+        origin: BodyOrigin,
+        stored: Option<&Sections>,
+    ) -> Result<Self, DocumentError> {
         let mut reader = match origin {
             BodyOrigin::Client => Reader::new(body)?,
             BodyOrigin::Made => Reader::for_checked_text(body, ""),
@@ -126,7 +140,13 @@ impl Parsed {
             while let Some(key) = reader.next_key()? {
                 if let Some(field) = Field::of_key(key) {
                     has_known = true;
-                    parsed.read_field(&mut reader, body, field)?;
+                    let known = stored.filter(|_| field == Field::Origins);
+                    if known
+                        .and_then(|stored| parsed.repeat_origins(&mut reader, body, stored))
+                        .is_none()
+                    {
+                        parsed.read_field(&mut reader, body, field)?;
+                    }
                 } else if key.is("timestamps") {
                     has_known = true;
                     parsed.times = Times::read(&mut reader, body)?;
@@ -165,6 +185,23 @@ impl Parsed {
             .get_mut(field as usize)
             .map(std::mem::take)
             .unwrap_or_default()
+    }
+
+    fn repeat_origins(
+        &mut self,
+        reader: &mut Reader<'_>,
+        body: &Bytes,
+        stored: &Sections,
+    ) -> Option<()> {
+        // Origins of a wrong type are not counted.
+        let (field, count) = (Field::Origins, stored.summary().origin_count);
+        let part = stored.field(field).filter(|_| count > 0)?;
+        let text = body.slice_ref(reader.skip_known(&part.text)?);
+        *self.fields.get_mut(field as usize)? = FieldValue::Value(Part { text, ..*part });
+        self.type_errors.retain(|(refused, _)| *refused != field);
+        self.tallies.set(field, stored.tallies.get(field).cloned());
+        self.origin_count = count;
+        Some(())
     }
 
     fn read_field(

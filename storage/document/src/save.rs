@@ -86,6 +86,14 @@ impl Save {
         Parsed::read(body, BodyOrigin::Client).map(Self)
     }
 
+    /// The same, but faster if the body repeats the storage of `current`.
+    ///
+    /// # Errors
+    /// As [`create`](super::create).
+    pub fn read_beside(body: &Bytes, current: &Sections) -> Result<Self, DocumentError> {
+        Parsed::read_beside(body, BodyOrigin::Client, Some(current)).map(Self)
+    }
+
     /// Whether the body has `cookies`, perhaps an empty list.
     #[must_use]
     pub fn has_cookies(&self) -> bool {

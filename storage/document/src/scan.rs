@@ -1,29 +1,57 @@
-//! Finds the end of a run of bytes quickly: eight bytes at a time, in safe code.
+//! Finds the end of a run of bytes quickly: sixteen bytes at a time, in safe code.
 //!
 //! These are the inner loops of everything that reads a document. They do not know JSON's grammar.
 
-const ONES: u64 = 0x0101_0101_0101_0101;
-const HIGH: u64 = 0x8080_8080_8080_8080;
-const QUOTES: u64 = ONES * b'"' as u64;
-const BACKSLASHES: u64 = ONES * b'\\' as u64;
-const SPACES: u64 = ONES * b' ' as u64;
+use wide::u8x16;
+
+/// One bit for each quote, for each backslash, and for each control character.
+#[inline]
+fn special_bytes(block: [u8; 16]) -> [u32; 3] {
+    let block = u8x16::from_array(block);
+    let equal = |other: u8x16| block.simd_eq(other).to_bitmask();
+    [
+        equal(u8x16::splat(b'"')),
+        equal(u8x16::splat(b'\\')),
+        equal(block & u8x16::splat(0x1f)),
+    ]
+}
 
 /// The number of bytes before the first quote, backslash or control character.
+#[inline]
 pub(crate) fn plain_prefix(input: &[u8]) -> usize {
-    let (words, tail) = input.as_chunks::<8>();
+    let (blocks, tail) = input.as_chunks();
     let mut done: usize = 0;
-    for word in words {
-        let special = special_bytes(u64::from_le_bytes(*word));
+    for block in blocks {
+        let [quotes, backslashes, controls] = special_bytes(*block);
+        let special = quotes | backslashes | controls;
         if special != 0 {
-            return done.wrapping_add((special.trailing_zeros() / 8) as usize);
+            return done.wrapping_add(special.trailing_zeros() as usize);
         }
-        done = done.wrapping_add(8);
+        done = done.wrapping_add(16);
     }
     let plain = tail
         .iter()
         .take_while(|byte| !matches!(byte, b'"' | b'\\' | 0..0x20))
         .count();
     done.saturating_add(plain)
+}
+
+/// The length of a prefix of plain bytes and escaped quotes, as JSON within a string has them. It is the longest one,
+/// unless that ends in the last sixteen bytes.
+pub(crate) fn quoted_prefix(input: &[u8]) -> usize {
+    let (mut done, mut carry) = (0_usize, 0);
+    for block in input.as_chunks().0 {
+        let [quotes, backslashes, controls] = special_bytes(*block);
+        let escaped = backslashes << 1 | carry;
+        let at = (controls | (quotes ^ escaped)).trailing_zeros();
+        if at < 16 {
+            return done
+                .wrapping_add(at as usize)
+                .wrapping_sub((escaped >> at & 1) as usize);
+        }
+        (done, carry) = (done.wrapping_add(16), escaped >> 16);
+    }
+    done.wrapping_sub(carry as usize)
 }
 
 /// The number of bytes of JSON whitespace at the start.
@@ -44,16 +72,25 @@ pub(crate) const fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\n' | b'\r' | b'\t')
 }
 
-/// A word whose lowest set bit is in the first byte that is a quote, a backslash or a control character; zero if there
-/// is none. Higher bits may be wrong, because a subtraction borrows from higher bytes. A borrow starts only in a byte
-/// that matched.
-const fn special_bytes(word: u64) -> u64 {
-    let quote = word ^ QUOTES;
-    let backslash = word ^ BACKSLASHES;
-    let quotes = quote.wrapping_sub(ONES) & !quote;
-    let backslashes = backslash.wrapping_sub(ONES) & !backslash;
-    let controls = word.wrapping_sub(SPACES) & !word;
-    (quotes | backslashes | controls) & HIGH
+#[test]
+#[expect(clippy::indexing_slicing, reason = "a panic fails the test")]
+fn a_quoted_prefix_ends_where_a_reader_of_single_bytes_would_end_it() {
+    let pieces = ["a", "\"", "\\", "\\\"", "\n", "é"];
+    for (lead, choice) in (0..20).flat_map(|lead| (0..1296).map(move |choice| (lead, choice))) {
+        let middle = [1, 6, 36, 216]
+            .map(|unit| pieces[choice / unit % 6])
+            .concat();
+        let text = format!("{}{middle}a\"{}", "a".repeat(lead), " ".repeat(16));
+        let mut rest = text.as_bytes();
+        while let [b'\\', b'"', after @ ..] | [b'a' | 0x80.., after @ ..] = rest {
+            rest = after;
+        }
+        assert_eq!(
+            quoted_prefix(text.as_bytes()),
+            text.len() - rest.len(),
+            "{text}"
+        );
+    }
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use super::error::DocumentError;
 use super::keys::{KeyPosition, array_index, has_duplicate};
 use super::number::{is_canonical, number_length};
 use super::path::{Step, push_step};
-use super::scan::{is_space, plain_prefix, space_prefix};
+use super::scan::{is_space, plain_prefix, quoted_prefix, space_prefix};
 use super::text::{Text, read_escape};
 use super::token::{Container, Frame, Kind, Raw, RawFlags, ReaderPosition};
 
@@ -242,6 +242,13 @@ impl<'a> Reader<'a> {
         self.capture_with(Self::skip).map(|(raw, ())| raw)
     }
 
+    /// Skips the next value if it has this text, which is a checked list. Returns it as sent.
+    pub(crate) fn skip_known(&mut self, list: &[u8]) -> Option<&'a [u8]> {
+        let sent = self.rest().get(..list.len()).filter(|sent| *sent == list)?;
+        self.advance(sent.len());
+        Some(sent)
+    }
+
     /// Checks that only whitespace follows.
     pub(crate) fn end(&mut self) -> Result<(), DocumentError> {
         if self.is_at_end() {
@@ -423,6 +430,7 @@ impl<'a> Reader<'a> {
                     escaped = true;
                     self.marks.is_non_canonical |= !escape.canonical;
                     self.advance(escape.length);
+                    self.advance(quoted_prefix(self.rest()));
                 }
                 Some(_) => return Err(self.malformed("a control character must be escaped")),
                 None => return Err(self.malformed("the string does not end")),

@@ -11,10 +11,12 @@ use std::process::{Child, Command, Stdio};
 /// The program with the requests. See its source.
 const WRITE_PATH: &str = env!("CARGO_BIN_EXE_write-path");
 /// The kinds of its requests, in order.
-const KINDS: [&str; 3] = [
+const KINDS: [&str; 5] = [
     "a write of an empty document",
     "a write of 4 KiB",
     "a read of 4 KiB",
+    "a save of 64 KiB by name, in Playwright's form",
+    "a load of 64 KiB by name, converted to Playwright's form",
 ];
 const REQUESTS: u32 = 100;
 

@@ -15,7 +15,7 @@ use super::super::error::DocumentError;
 use super::super::field::{COOKIE, Field};
 use super::super::members::members;
 use super::super::playwright::{
-    Encoding, Extent, Members, field, for_each_cookie, push_members, state_with,
+    Encoding, Extent, Members, field, for_each_cookie, push_members, state_with, usual,
 };
 use super::super::sections::Sections;
 use super::super::size_limit::check_export_size;
@@ -59,7 +59,48 @@ pub struct Exported {
 /// # Errors
 /// When the stored document cannot be read, or the result is too large.
 pub fn export(sections: &Sections, output: Output) -> Result<Exported, DocumentError> {
-    export_for(sections, output, None)
+    match output {
+        Output::Playwright(encoding) => export_state(sections, encoding, Extent::Playwright),
+        Output::WholeState(encoding) => export_state(sections, encoding, Extent::Whole),
+        Output::Puppeteer | Output::Selenium | Output::Cdp | Output::Netscape => {
+            export_for(sections, output, None)
+        }
+    }
+}
+
+fn export_state(
+    sections: &Sections,
+    encoding: Option<Encoding>,
+    extent: Extent,
+) -> Result<Exported, DocumentError> {
+    if (extent == Extent::Playwright || sections.text(Field::BrowserContext).is_none())
+        && let Some(body) = usual::export_state(sections)
+    {
+        check_export_size(body.len())?;
+        return Ok(Exported {
+            body,
+            warnings: Vec::new(),
+        });
+    }
+    let (mut warnings, mut list) = (Warnings::default(), vec![b'[']);
+    warn_of_encrypted(sections, &[Field::Origins, Field::IndexedDb], &mut warnings);
+    if extent == Extent::Playwright {
+        warn_of_session_storage(sections, &mut warnings)?;
+    }
+    warn_of_encrypted(sections, &[Field::Cookies], &mut warnings);
+    for_each_cookie(sections, true, |stored, text| {
+        match stored.map(|stored| read_accepted(stored, &mut warnings)) {
+            None => push_item(text, &mut list),
+            Some(Some(cookie)) => push_playwright(&cookie, text, &mut list)?,
+            Some(None) => {}
+        }
+        check_export_size(list.len())
+    })?;
+    list.push(b']');
+    Ok(Exported {
+        body: state_with(sections, &list, encoding, extent)?,
+        warnings: warnings.finish(),
+    })
 }
 
 /// The cookies that WebDriver can add while the page at `url` is open, as [`Output::Selenium`].
@@ -77,14 +118,8 @@ fn export_for(
 ) -> Result<Exported, DocumentError> {
     let mut warnings = Warnings::default();
     // These come first, because an answer has room for few warnings.
-    if matches!(output, Output::Playwright(_) | Output::WholeState(_)) {
-        warn_of_encrypted(sections, &[Field::Origins, Field::IndexedDb], &mut warnings);
-    } else {
-        warn_of_storage(sections, &mut warnings);
-    }
-    if !matches!(output, Output::WholeState(_)) {
-        warn_of_session_storage(sections, &mut warnings)?;
-    }
+    warn_of_storage(sections, &mut warnings);
+    warn_of_session_storage(sections, &mut warnings)?;
     let known = if page.is_some() {
         selenium::Page::Named
     } else if output == Output::Selenium && has_one_host(sections)? {
@@ -97,9 +132,9 @@ fn export_for(
     } else {
         vec![b'[']
     };
-    for_each_accepted(sections, &mut warnings, |cookie, usual, warnings| {
+    for_each_accepted(sections, &mut warnings, |cookie, warnings| {
         match output {
-            Output::Playwright(_) | Output::WholeState(_) => push_playwright(&cookie, usual, &mut list)?,
+            Output::Playwright(_) | Output::WholeState(_) => unreachable!("a state is no list of cookies"),
             Output::Puppeteer => devtools_fields(&cookie, "sourceOrigin").push(&[], &mut list),
             Output::Cdp => devtools_fields(&cookie, "topLevelSite").push(&[], &mut list),
             Output::Selenium | Output::Netscape if is_of_another_site(&cookie) => warnings.add(
@@ -120,11 +155,10 @@ fn export_for(
     if output != Output::Netscape {
         list.push(b']');
     }
-    let body = match output {
-        Output::Playwright(encoding) => state_with(sections, &list, encoding, Extent::Playwright)?,
-        Output::WholeState(encoding) => state_with(sections, &list, encoding, Extent::Whole)?,
-        Output::Cdp => [b"{\"cookies\":", &list[..], b"}"].concat(),
-        Output::Puppeteer | Output::Selenium | Output::Netscape => list,
+    let body = if output == Output::Cdp {
+        [b"{\"cookies\":", &list[..], b"}"].concat()
+    } else {
+        list
     };
     check_export_size(body.len())?;
     let warnings = warnings.finish();
@@ -147,7 +181,7 @@ pub fn cookie_header(
     let (mut of_host, mut of_others) = (Warnings::default(), Warnings::default());
     // A login is usually in an `HttpOnly` cookie, and others outlast it.
     let mut expired = Warnings::default();
-    for_each_accepted(sections, &mut warnings, |cookie, _, warnings| {
+    for_each_accepted(sections, &mut warnings, |cookie, warnings| {
         let name = cookie.name();
         let path = canonical_path(&cookie.path);
         if !url.has_domain(&cookie.domain) {
@@ -242,7 +276,7 @@ pub fn has_doubtful_cookies(sections: &Sections) -> bool {
 #[must_use]
 pub fn stored_cookie_warnings(sections: &Sections) -> Vec<String> {
     let mut warnings = Warnings::default();
-    let review = |cookie: Cookie<'_>, _: &[u8], warnings: &mut Warnings| {
+    let review = |cookie: Cookie<'_>, warnings: &mut Warnings| {
         cookie.review_end(warnings);
         Ok(())
     };
@@ -253,28 +287,31 @@ pub fn stored_cookie_warnings(sections: &Sections) -> Vec<String> {
     Vec::new()
 }
 
-/// Passes each cookie that a browser accepts to `each`, with its usual text in a storage state if it has one.
+/// Passes each cookie that a browser accepts to `each`.
 fn for_each_accepted(
     sections: &Sections,
     warnings: &mut Warnings,
-    mut each: impl FnMut(Cookie<'_>, &[u8], &mut Warnings) -> Result<(), DocumentError>,
+    mut each: impl FnMut(Cookie<'_>, &mut Warnings) -> Result<(), DocumentError>,
 ) -> Result<(), DocumentError> {
     warn_of_encrypted(sections, &[Field::Cookies], warnings);
-    for_each_cookie(sections, |stored, usual| {
-        // A document can have any value in a field that the protocol does not define.
-        let cookie = Cookie::read(stored).or_else(|_unreadable| {
-            let name = field(stored, "name").and_then(scalar).unwrap_or_default();
-            warnings.add(
-                "cookies with an unreadable expiry or flag are given out without it",
-                &name,
-            );
-            Cookie::read(&protocol_fields(stored))
-        });
-        match cookie.ok().and_then(|cookie| accepted(cookie, warnings)) {
-            Some(cookie) => each(cookie, usual, warnings),
-            None => Ok(()),
-        }
+    for_each_cookie(sections, false, |stored, _| {
+        stored
+            .and_then(|stored| read_accepted(stored, warnings))
+            .map_or(Ok(()), |cookie| each(cookie, warnings))
     })
+}
+
+fn read_accepted<'a>(stored: &Members<'a>, warnings: &mut Warnings) -> Option<Cookie<'a>> {
+    // A document can have any value in a field that the protocol does not define.
+    let cookie = Cookie::read(stored).or_else(|_unreadable| {
+        let name = field(stored, "name").and_then(scalar).unwrap_or_default();
+        warnings.add(
+            "cookies with an unreadable expiry or flag are given out without it",
+            &name,
+        );
+        Cookie::read(&protocol_fields(stored))
+    });
+    accepted(cookie.ok()?, warnings)
 }
 
 fn protocol_fields<'a>(cookie: &Members<'a>) -> Members<'a> {
@@ -353,7 +390,7 @@ fn devtools_fields(cookie: &Cookie<'_>, site_key: &str) -> Fields {
 /// Whether the page of one host can set all cookies that Selenium gets.
 fn has_one_host(sections: &Sections) -> Result<bool, DocumentError> {
     let mut hosts = selenium::Hosts::default();
-    for_each_accepted(sections, &mut Warnings::default(), |cookie, _, _| {
+    for_each_accepted(sections, &mut Warnings::default(), |cookie, _| {
         if !is_of_another_site(&cookie) && !cookie.name().is_empty() {
             hosts.add(&cookie);
         }

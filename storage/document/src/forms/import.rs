@@ -7,15 +7,17 @@ use bytes::Bytes;
 
 use super::super::compact::part;
 use super::super::error::DocumentError;
-use super::super::field::{COOKIE, Field, ValueType};
+use super::super::field::{COOKIE, ValueType};
 use super::super::members::members;
-use super::super::playwright::{Members, field, from_playwright, is_of_state, push_members, usual};
-use super::super::sections::Sections;
+use super::super::playwright::{
+    Members, field, from_playwright, is_of_state, push_members, usual, usual_cookies,
+};
 use super::super::size_limit::check_import_size;
 use super::super::text::Text;
 use super::super::tokenizer::Reader;
 use super::address::Address;
 use super::cookie::{is_named, push_item};
+use super::imported::{Imported, Storage};
 use super::kind::{ObjectKind, Tool, is_of_document, kind_of, tool_of};
 use super::list::{
     CookieList, Requirement, all_encrypted, check_document, drop_mistyped, none_usable, review,
@@ -42,60 +44,6 @@ pub enum Form {
     Netscape,
     /// The value of a `Cookie` header.
     CookieHeader,
-}
-
-/// A body for the store.
-pub struct Imported {
-    /// A PSP document. For other forms it has every part of a login, so a `PUT` leaves nothing of an earlier one.
-    pub body: Bytes,
-    /// What was changed or cannot be used.
-    pub warnings: Vec<String>,
-    /// For a body that replaces the whole login, the storage that it has. `None` for a PSP document.
-    pub storage: Option<Storage>,
-    /// Whether the body is empty or `[]`, and so a PSP document without fields.
-    pub is_empty: bool,
-}
-
-impl Imported {
-    /// The warning for a body that [is empty](Self::is_empty), by whether its write has created the session.
-    #[must_use]
-    pub const fn empty_warning(has_created: bool) -> &'static str {
-        if has_created {
-            "the body is empty or `[]`, so the session was created with nothing in it"
-        } else {
-            "the body is empty or `[]`, so nothing was changed; to remove all cookies and storage, send `[]` with \
-             `?format=playwright`"
-        }
-    }
-}
-
-/// Which kinds of storage a login has.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "the kinds are independent")]
-pub struct Storage {
-    /// Cookies.
-    pub has_cookies: bool,
-    /// Origins, with their localStorage.
-    pub has_origins: bool,
-    /// IndexedDB.
-    pub has_databases: bool,
-}
-
-impl Storage {
-    /// The storage of a stored document.
-    #[must_use]
-    pub fn of(sections: &Sections) -> Self {
-        Self::with(|field| sections.text(field))
-    }
-
-    fn with<'a>(text: impl Fn(Field) -> Option<&'a [u8]>) -> Self {
-        let has = |field| text(field).is_some_and(|list| list != b"[]");
-        Self {
-            has_cookies: has(Field::Cookies),
-            has_origins: has(Field::Origins),
-            has_databases: has(Field::IndexedDb),
-        }
-    }
 }
 
 const FORMS: &str = "send a session as a JSON object, a storage state of Playwright, a JSON list of cookies, a \
@@ -149,6 +97,12 @@ pub fn import_for(
         (None, Some(b'{')) => from_object(&checked(&text)?, list, &mut warnings)?,
         (Some(form), Some(b'{')) => {
             let mut object = checked(&text)?;
+            if form == Form::Playwright
+                && url.is_none()
+                && let Some((body, storage)) = usual::import_state(&object)
+            {
+                return Imported::of_login(body, storage);
+            }
             if form == Form::Playwright
                 && let Some((rest, converted)) = usual::split_state(&object)
                 && tool_of(&members(&rest)?)?.is_none()
@@ -409,6 +363,11 @@ fn from_state(state: Members<'_>, warnings: &mut Warnings) -> Result<Vec<u8>, Do
     {
         let mut has_usable = *cookies == b"[]";
         for_each(cookies, "cookies", |position, text| {
+            if usual_cookies::is_usual(text) {
+                has_usable = true;
+                push_item(text, &mut list);
+                return check_import_size(list.len());
+            }
             let sent = members(text)?;
             let mut cookie = stores::read(&sent).map_err(|bad| bad.at(position))?;
             // An element that is no object gets the error for its type below.

@@ -3,7 +3,7 @@
 //! | file | content |
 //! |---|---|
 //! | `sniff` | recognizes the body of a PSP client without parsing it |
-//! | `import` | finds the form of a body, and converts it to the body of a document |
+//! | `import`, `imported` | finds the form of a body, and converts it to the body of a document |
 //! | `kind` | tells the JSON objects of other tools from a PSP document |
 //! | `list` | collects a body's cookies, and refuses it if none can be used |
 //! | `jar`, `steel`, `har` | tough-cookie and Crawlee; the storage of Steel; the cookies at the end of a HAR |
@@ -27,6 +27,7 @@ mod export;
 mod har;
 mod header;
 mod import;
+mod imported;
 mod jar;
 mod kind;
 mod list;
@@ -47,7 +48,8 @@ pub use export::{
     Exported, Output, cookie_header, export, has_doubtful_cookies, selenium_cookies,
     stored_cookie_warnings,
 };
-pub use import::{Form, Imported, Storage, check_login, import, import_for};
+pub use import::{Form, check_login, import, import_for};
+pub use imported::{Imported, Storage};
 pub use omissions::has_only_expired_cookies;
 pub use sniff::is_plain_psp;
 

@@ -12,7 +12,7 @@ use super::super::sections::Sections;
 use super::super::token::Kind;
 use super::super::tokenizer::Reader;
 use super::cookie::scalar;
-use super::import::Storage;
+use super::imported::Storage;
 use super::warnings::Warnings;
 
 const SESSION_STORAGE: &str = "sessionStorage";

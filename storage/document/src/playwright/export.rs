@@ -34,7 +34,7 @@ pub(crate) enum Extent {
 pub fn to_playwright(sections: &Sections) -> Result<Vec<u8>, DocumentError> {
     let mut cookies = Vec::new();
     let mut separator = b'[';
-    for_each_cookie(sections, |_stored, exported| {
+    for_each_cookie(sections, false, |_stored, exported| {
         if !exported.is_empty() {
             cookies.push(std::mem::replace(&mut separator, b','));
             cookies.extend_from_slice(exported);
@@ -107,10 +107,11 @@ pub(crate) fn state_with(
 }
 
 /// Passes each cookie to `each`: its stored members with those of its note, and its text in a storage state. The text
-/// is empty if Playwright would refuse the cookie.
+/// is empty if Playwright would refuse the cookie. With `skips_usual`, a [usual](super::usual_cookies) one has only its text.
 pub(crate) fn for_each_cookie(
     sections: &Sections,
-    mut each: impl FnMut(&Members<'_>, &[u8]) -> Result<(), DocumentError>,
+    skips_usual: bool,
+    mut each: impl FnMut(Option<&Members<'_>>, &[u8]) -> Result<(), DocumentError>,
 ) -> Result<(), DocumentError> {
     let notes = Object::read(sections.text(Field::Playwright).unwrap_or_default())?.get("cookies");
     let mut notes = Notes::read(notes.unwrap_or(b"[]"), COOKIE_IDENTITY)?;
@@ -121,11 +122,16 @@ pub(crate) fn for_each_cookie(
         reader.enter_array()?;
         while reader.next_item()? {
             let text = reader.capture()?.text;
-            let (mut cookie, note) = (members(text)?, notes.take(text)?);
+            let note = notes.take(text)?;
+            if skips_usual && note.is_empty() && super::usual_cookies::is_usual(text) {
+                each(None, text)?;
+                continue;
+            }
+            let mut cookie = members(text)?;
             exported.clear();
             export_cookie(cookie.clone(), &note, &mut exported);
             note.complete(&mut cookie);
-            each(&cookie, &exported)?;
+            each(Some(&cookie), &exported)?;
         }
     }
     Ok(())

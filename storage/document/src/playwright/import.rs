@@ -263,7 +263,8 @@ fn push_list(name: &str, elements: &[u8], body: &mut Vec<u8>) {
 }
 
 /// The `source` of a storage state, without the closing brace of the body.
-const SOURCE: &str = r#"{"source":{"type":"playwright","captureMethod":"storage-state"}"#;
+pub(super) const SOURCE: &str =
+    r#"{"source":{"type":"playwright","captureMethod":"storage-state"}"#;
 
 /// The types in Playwright's storage states.
 const ORIGIN: &[(&str, ValueType)] = &[

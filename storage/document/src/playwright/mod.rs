@@ -5,6 +5,7 @@
 //! | `import` | converts a storage state to the body of a document |
 //! | `export` | converts a document to a storage state |
 //! | `cookies`, `storage`, `databases` | conversion of a cookie, of localStorage, of an IndexedDB database |
+//! | `usual`, `usual_cookies` | the same in one pass, for states as Playwright writes them |
 //! | `encoded` | converts values in Playwright's encoding to plain JSON |
 //! | `recode` | converts values between the encodings before and from Playwright 1.66 |
 //! | `identity` | finds the notes and databases of a cookie or an origin |
@@ -37,6 +38,7 @@ mod notes;
 mod recode;
 mod storage;
 pub(crate) mod usual;
+pub(crate) mod usual_cookies;
 
 use bytes::Bytes;
 

@@ -4,15 +4,78 @@
 use std::collections::BTreeSet;
 
 use super::super::error::DocumentError;
+use super::super::field::Field;
+use super::super::forms::Storage;
 use super::super::members::members;
-use super::super::scan::plain_prefix;
+use super::super::scan::{plain_prefix, quoted_prefix};
+use super::super::sections::Sections;
 use super::super::size_limit::check_import_size;
 use super::super::tokenizer::Reader;
+use super::import::SOURCE;
 use super::storage::push_members;
+use super::usual_cookies::after_list;
 
 /// How an entry of localStorage begins in a storage state, and in a document.
 const OF_STATE: &[u8] = b"{\"name\":";
 const OF_DOCUMENT: &[u8] = b"{\"key\":";
+
+/// The end of a document without databases and notes.
+const NOTHING_ELSE: &[u8] = br#","indexedDB":[],"playwright":{}}"#;
+/// Most cookies of a usual state. Browsers keep fewer.
+const MAX_COOKIES: usize = 4096;
+
+/// The document of a checked state in which all cookies are usual too, each once.
+pub(crate) fn import_state(state: &[u8]) -> Option<(Vec<u8>, Storage)> {
+    let mut cookies = Vec::with_capacity(64);
+    let rest = after_list(state.strip_prefix(b"{\"cookies\":")?, |cookie| {
+        if cookies.len() < MAX_COOKIES {
+            cookies.push(cookie);
+        }
+    })?
+    .strip_prefix(b",\"origins\":")?;
+    cookies.sort_unstable();
+    if cookies.len() == MAX_COOKIES || !cookies.is_sorted_by(|one, next| one != next) {
+        return None;
+    }
+    let (head, origins) = (
+        state.get(1..state.len().checked_sub(rest.len())?)?,
+        rest.strip_suffix(b"}")?,
+    );
+    let mut document = rename(
+        &[SOURCE.as_bytes(), b",", head],
+        origins,
+        OF_STATE,
+        OF_DOCUMENT,
+    )?;
+    document.extend_from_slice(NOTHING_ELSE);
+    Some((
+        document,
+        Storage {
+            has_cookies: !cookies.is_empty(),
+            has_origins: origins != b"[]",
+            has_databases: false,
+        },
+    ))
+}
+
+/// The state of a document that has only usual cookies and origins.
+pub(crate) fn export_state(sections: &Sections) -> Option<Vec<u8>> {
+    let list = |field| sections.text(field).unwrap_or(b"[]");
+    if list(Field::IndexedDb) != b"[]"
+        || !matches!(sections.text(Field::Playwright), None | Some(b"{}"))
+    {
+        return None;
+    }
+    after_list(list(Field::Cookies), drop)?;
+    let mut state = rename(
+        &[b"{\"cookies\":", list(Field::Cookies), b",\"origins\":"],
+        list(Field::Origins),
+        OF_DOCUMENT,
+        OF_STATE,
+    )?;
+    state.push(b'}');
+    Some(state)
+}
 
 /// Splits a checked state into one without origins, and its origins as a document has them.
 pub(crate) fn split_state(state: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
@@ -22,7 +85,12 @@ pub(crate) fn split_state(state: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
         .get(cookies.len()..)?
         .strip_prefix(b",\"origins\":")?
         .strip_suffix(b"}")?;
-    let origins = rename(origins, OF_STATE, OF_DOCUMENT)?;
+    let origins = rename(
+        &[],
+        Some(origins).filter(|list| *list != b"[]")?,
+        OF_STATE,
+        OF_DOCUMENT,
+    )?;
     Some((
         [b"{\"cookies\":", cookies, b",\"origins\":[]}"].concat(),
         origins,
@@ -42,12 +110,24 @@ pub(crate) fn with_origins(document: &[u8], origins: &[u8]) -> Result<Vec<u8>, D
 
 /// The origins of a document without notes and databases, as a state has them.
 pub(super) fn export_origins(origins: &[u8]) -> Option<Vec<u8>> {
-    rename(origins, OF_DOCUMENT, OF_STATE)
+    rename(&[], origins, OF_DOCUMENT, OF_STATE)
 }
 
-/// `None` for an empty list, too.
-fn rename(origins: &[u8], from: &[u8], to: &[u8]) -> Option<Vec<u8>> {
-    let mut out = Vec::with_capacity(origins.len().saturating_add(origins.len() / 16));
+/// The converted origins after `head`, with capacity for the end of their object.
+fn rename(head: &[&[u8]], origins: &[u8], from: &[u8], to: &[u8]) -> Option<Vec<u8>> {
+    let lengths = head.iter().map(|part| part.len()).chain([
+        origins.len(),
+        origins.len() / 64,
+        NOTHING_ELSE.len(),
+    ]);
+    let mut out = Vec::with_capacity(lengths.sum());
+    for part in head {
+        out.extend_from_slice(part);
+    }
+    if origins == b"[]" {
+        out.extend_from_slice(origins);
+        return Some(out);
+    }
     let (mut rest, mut uncopied, mut seen) =
         (origins.strip_prefix(b"[")?, origins, BTreeSet::new());
     loop {
@@ -76,6 +156,7 @@ fn rename(origins: &[u8], from: &[u8], to: &[u8]) -> Option<Vec<u8>> {
 fn after_string(text: &[u8]) -> Option<&[u8]> {
     let mut rest = text.strip_prefix(b"\"")?;
     loop {
+        rest = rest.get(quoted_prefix(rest)..)?;
         match rest.get(plain_prefix(rest)..)? {
             [b'"', after @ ..] => return Some(after),
             [b'\\', _, after @ ..] => rest = after,

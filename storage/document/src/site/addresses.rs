@@ -43,7 +43,8 @@ fn move_notes(
     body.extend_from_slice(br#"]},"cookies":["#);
     let mut cookies = Reader::for_checked_text(sections.text(Field::Cookies).unwrap_or(b"[]"), "");
     cookies.enter_array()?;
-    for_each_cookie(sections, |with_note, _exported| {
+    for_each_cookie(sections, false, |with_note, _exported| {
+        let with_note = with_note.map_or(&[][..], Vec::as_slice);
         cookies.next_item()?;
         let cookie = cookies.capture()?.text;
         separate(&mut body);

@@ -204,13 +204,7 @@ impl<'a> NameLookup<'a> {
 
     /// Notes that the binding's session has the name.
     pub(super) fn succeeded(&self, binding: NameBinding) {
-        if self.must_confirm(&binding) {
-            return;
-        }
-
-        // While the bindings are lost, a request may use an epoch that no stored binding confirms. That is not cached.
-        let cached = self.names.name_cache.get(self.tenant, self.name);
-        if !self.is_cached || cached.is_some_and(|cached| cached.binding == binding) {
+        if !self.is_cached && !self.must_confirm(&binding) {
             let former = self.former.clone();
             let cached = CachedBinding { binding, former };
             self.names.name_cache.insert(self.tenant, self.name, cached);

@@ -2,7 +2,7 @@
 
 use interface::{
     Failure, NameState, NamedRead, NamedWrite, NoPermit, ReadReply, ReadRequest, Refused,
-    RunPermit, WriteReply,
+    RunPermit, WriteReply, WriteRequest,
 };
 use model::id::{SessionId, SessionKey, TenantId, Version};
 use model::name::SessionName;
@@ -40,6 +40,22 @@ fn action_and_birth(write: &NamedWrite) -> (NameAction, Option<SessionId>) {
     } else {
         (NameAction::Use(name.clone()), None)
     }
+}
+
+/// The write as one to this session.
+fn request_for(write: &NamedWrite, session: SessionId, succession: &Succession) -> WriteRequest {
+    let mut request = WriteRequest {
+        session,
+        ..write.request.clone()
+    };
+    request
+        .options
+        .predecessor
+        .clone_from(&succession.predecessor);
+    if let Some(versions) = &mut request.if_match {
+        versions.extend(versions_of(&write.if_match, session));
+    }
+    request
 }
 
 /// Whether a state is what a binding of this name says.
@@ -81,16 +97,8 @@ impl Names {
                 found = lookup.after_hidden().await;
                 continue;
             }
-            let mut request = request.clone();
-            request.session = binding.session;
-            request
-                .options
-                .predecessor
-                .clone_from(&succession.predecessor);
+            let mut request = request_for(&write, binding.session, succession);
             let key = SessionKey::new(request.tenant, request.session);
-            if let Some(versions) = &mut request.if_match {
-                versions.extend(versions_of(&write.if_match, binding.session));
-            }
             let check = NameCheck::new(action.clone(), &binding);
             let token = request.options.lock;
             let written = if let Some(end) = wait_end {

@@ -383,7 +383,8 @@ impl Reads {
             return Box::pin(self.read_old_version(view, live, request, old)).await;
         }
         let version = live.version;
-        let knows = request.known_versions.contains(&version);
+        // A refresh token is spent without a new version, and the client must hear of that.
+        let knows = request.known_versions.contains(&version) && !live.sharing().lacks_answer;
         if knows && request.scope.is_none() {
             return Ok(ReadReply::Unchanged { version, staleness });
         }

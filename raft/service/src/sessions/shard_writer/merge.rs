@@ -246,7 +246,7 @@ impl Merge {
         body: &Bytes,
         expiry: Expiry,
     ) -> Result<Merged, DocumentError> {
-        let save = Save::read(body)?;
+        let save = Save::read_beside(body, current)?;
         let is_over = |at: Option<UnixMillis>| at.is_some_and(|at| at <= self.now);
         let replaces = self.options.replaces_login && save.has_login();
         // New cookies under an expired name are a new login, as they are after the purge a day later.

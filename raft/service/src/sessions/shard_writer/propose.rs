@@ -110,14 +110,13 @@ impl ShardWriter {
         if let Some(content) = &mut content {
             content.index_tokens = self.index_tokens(job, &plain, &mut sites)?;
         }
-        let (idempotency, chunks) = (job.request.idempotency, change.chunks);
+        let (idempotency, chunks, mut next) = (job.request.idempotency, change.chunks, None);
         let guard = Added(audited(job, sites.take_guard()));
         let policy = Policy {
             retention: retention_of(job),
             replication_kind: self.replication.replication_kind(tenant)?,
             ..job.request.policy
         };
-        let mut next = None;
         let command = match change.base {
             ChangeBase::New(wrapped) => Command::Create {
                 tenant,

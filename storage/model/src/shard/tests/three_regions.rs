@@ -443,7 +443,9 @@ impl World {
 }
 
 fn number(body: &Body) -> u64 {
-    let (Body::Inline(text) | Body::Chunked { manifest: text, .. }) = body;
+    let (Body::Inline(text)
+    | Body::Delta { delta: text, .. }
+    | Body::Chunked { manifest: text, .. }) = body;
     let text = std::str::from_utf8(&text.0).expect("digits");
     text.parse().expect("a number")
 }
