@@ -18,8 +18,7 @@ const login = (value, { expires = -1, bytes = 1 } = {}) => ({
   cookies: [{ name: 'sid', value, domain: 'shop.test', path: '/', expires, httpOnly: true, secure: true }],
   origins: [{ origin: 'https://shop.test', localStorage: [{ name: 'cart', value: 'x'.repeat(bytes) }] }],
 });
-/** `refresh` loads the login once, and saves nothing if the state stays the same. */
-const load = (psp, name) => psp.refresh(name, (state) => state);
+const load = (psp, name) => psp.load(name);
 const valueOf = async (psp, name) => (await load(psp, name)).cookies[0].value;
 
 async function call(method, path, body, more = {}) {
@@ -62,11 +61,21 @@ test('a new session with the same name and version is not taken for the deleted 
   await assert.rejects(load(psp, 'again'));
 });
 
+test('sharing, which loads by id, uses the cache and sees a new session of the name', async () => {
+  const psp = client();
+  const shared = async () => (await psp.refresh('shared', (state) => state)).cookies[0].value;
+  for (const value of 'ab') {
+    await other.save('shared', login(value));
+    assert.deepEqual([await shared(), await shared(), await loads()], [value, value, '200 ?304']);
+    await other.delete('shared');
+  }
+});
+
 const DELETIONS = {
   itself: (psp, name) => psp.delete(name),
   async refusal(psp, name) {
     await other.delete(name);
-    await assert.rejects(psp.status(name), { status: 404 });
+    await assert.rejects(psp.history(name), { status: 404 });
   },
   async watch(psp, name) {
     for await (const { type } of psp.watch(name, { since: '0.0' })) if (type === 'updated') await other.delete(name);
@@ -99,7 +108,8 @@ test('a login that its client has encrypted since is not given out in plain', as
   await load(psp, 'sealed');
   const encryption = { algorithm: 'AES-256-GCM', encryptedFields: ['cookies', 'origins'] };
   await other.save('sealed', { cookies: 'c2VhbGVk', origins: 'c2VhbGVk', encryption }, { format: 'psp' });
-  await assert.rejects(load(psp, 'sealed'), /encrypted/);
+  assert.deepEqual(await psp.get('sealed'), await other.get('sealed'));
+  assert.equal(await loads(), '200 ?200');
 });
 
 test('`get` warns of a spent refresh token, although the version is the same', async () => {

@@ -72,7 +72,7 @@ export async function get<F extends Format>(
     query.version = options.playwrightVersion ?? playwrightVersion();
   }
   if (options.url !== undefined) query.url = options.url;
-  const answer = await transport.send({ method: 'GET', name, query });
+  const answer = await transport.send({ method: 'GET', name, query, usesCache: format === 'playwright' });
   // A Cookie header depends on the time, so it has no entity tag.
   const isHeader = format === 'cookie-header' && answer.headers.get('content-type')?.startsWith('text/plain');
   const etag = isHeader ? '' : etagOf(answer);

@@ -41,7 +41,7 @@ export interface Request {
   route?: string;
   /** A key that stays the same over several calls of `send`. */
   idempotencyKey?: string;
-  /** For a load in Playwright's form. The answer may then lack the warning of a spent refresh token, as a 304 does. */
+  /** Only for a load in Playwright's form, in which the cache can read when the cookies expire. */
   usesCache?: boolean;
   /** The entity tag of a kept answer. With it, 304 is a success. */
   ifNoneMatch?: string;

@@ -71,8 +71,7 @@ def login(value: str, *, expires: float = -1, size: int = 20_000) -> dict[str, A
 
 
 def load(psp: PSP, name: str) -> Any:
-    """`refresh` loads the login once, and saves nothing if the state stays the same."""
-    return psp.refresh(name, lambda state: state)
+    return psp.load(name)
 
 
 def value_of(psp: PSP, name: str) -> Any:
@@ -103,6 +102,14 @@ def test_a_new_session_with_the_same_name_and_version_is_loaded(psp: PSP, relay:
         assert value_of(psp, name) == value
 
 
+def test_sharing_uses_the_cache_and_sees_a_new_session_of_the_name(psp: PSP, relay: Relay, name: str) -> None:
+    for value in "bc":
+        relay.other.delete(name)
+        relay.other.save(name, login(value))
+        values = [psp.refresh(name, lambda state: state)["cookies"][0]["value"] for _ in range(2)]
+        assert (values, relay.loads()) == ([value, value], "200 ?304")
+
+
 def test_a_deletion_and_a_404_drop_the_login(psp: PSP, relay: Relay, name: str) -> None:
     load(psp, name)
     psp.delete(name)
@@ -110,7 +117,7 @@ def test_a_deletion_and_a_404_drop_the_login(psp: PSP, relay: Relay, name: str) 
     load(psp, name)
     relay.other.delete(name)
     with pytest.raises(SessionNotFoundError):
-        psp.status(name)
+        psp.history(name)
     relay.other.undelete(name)
     assert (value_of(psp, name), relay.loads()) == ("a", "200 200 200")
 

@@ -104,7 +104,7 @@ def load_request(name: str, *, format: Format, url: str | None, version: str | N
         query["version"] = version or playwright_version() or _FALLBACK_VERSION
     if url is not None:
         query["url"] = url
-    return Request("GET", name, query)
+    return Request("GET", name, query, uses_cache=format == "playwright")
 
 
 def delete_request(name: str) -> Request:

@@ -47,7 +47,7 @@ class Request:
     api: str = ""
     """A route below `/api/v2` that is not of one session, such as `/sessions`. The name is then empty."""
     uses_cache: bool = False
-    """For a load in Playwright's form. The answer may then lack the warning of a spent refresh token, as a 304 does."""
+    """Only for a load in Playwright's form, in which the cache can read when the cookies expire."""
 
 
 def _parse_nodes(endpoint: str | Sequence[str]) -> list[httpx.URL]:

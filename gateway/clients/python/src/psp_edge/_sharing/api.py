@@ -123,7 +123,7 @@ class SessionApi:
     async def load(self) -> Snapshot:
         """Loads the login. A free name has an empty one."""
         request = load_request(self.name, format="playwright", url=None, version=None)
-        request = replace(request, query={**request.query, **WHOLE}, uses_cache=True)
+        request = replace(request, query={**request.query, **WHOLE})
         for _ in range(_MAX_LOADS):
             sites = await self.inspect()
             if not sites.id:
@@ -147,7 +147,7 @@ class SessionApi:
     async def load_state(self) -> State:
         """Loads the state without its sites. It does not wait for a cluster that fails."""
         request = load_request(self.name, format="playwright", url=None, version=None)
-        request = replace(request, query={**request.query, **WHOLE}, uses_cache=True)
+        request = replace(request, query={**request.query, **WHOLE})
         answer = await self.runtime.send(self.cluster, replace(request, id=self.id))
         try:
             return whole_state(json.loads(answer.body), answer)
