@@ -49,7 +49,9 @@ fn main() {
         session.write(DOCUMENTS);
         session.read(1);
     }
-    let mut login = Login::new(&region);
+    // A region in memory copies its state for each write, so this one has its own.
+    let other = FakeRegion::new(1, 1, 1, &ServiceConfig::default());
+    let mut login = Login::new(&other);
     login.save(DOCUMENTS);
     login.load(1);
     let [empty, usual] = &mut sessions;

@@ -46,11 +46,7 @@ pub(super) async fn read_as(call: &Call, view: View) -> Result<Response, ApiErro
     let known = known
         .into_iter()
         .find(|tag| tag.version == version && call.is_own(tag));
-    if found
-        .stored
-        .as_ref()
-        .is_ok_and(|stored| stored.lacks_answer)
-    {
+    if found.lacks_answer {
         append_warning(&mut found.headers, LACKS_ANSWER);
     }
     let stored = match found.stored {
@@ -100,6 +96,7 @@ pub(super) async fn stats(call: Call) -> Result<Response, ApiError> {
 pub(super) struct Found {
     pub(super) stored: Result<Box<StoredSession>, model::id::Version>,
     headers: HeaderMap,
+    lacks_answer: bool,
 }
 
 impl Found {
@@ -146,12 +143,17 @@ pub(super) async fn fetch(call: &Call, address: Address, known: &[Tag]) -> Resul
             (session, reply)
         }
     };
-    let (stored, staleness) = match reply {
-        ReadReply::Found { stored, staleness } => (Ok(stored), staleness),
-        ReadReply::Unchanged { version, staleness } => (Err(version), staleness),
+    let (lacks_answer, stored, staleness) = match reply {
+        ReadReply::Found { stored, staleness } => (stored.lacks_answer, Ok(stored), staleness),
+        ReadReply::Unchanged {
+            version,
+            lacks_answer,
+            staleness,
+        } => (lacks_answer, Err(version), staleness),
     };
     let mut found = Found {
         stored,
+        lacks_answer,
         // The capacity includes the headers that `Answer::send` and the server add later.
         headers: HeaderMap::with_capacity(12),
     };

@@ -318,6 +318,7 @@ impl Sessions for MemoryStore {
         };
         if request.known_versions.contains(&stored.version) {
             return Ok(ReadReply::Unchanged {
+                lacks_answer: false,
                 version: stored.version,
                 staleness,
             });

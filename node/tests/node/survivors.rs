@@ -16,6 +16,7 @@ use crate::support::process::Process;
 struct Region {
     cluster: Cluster,
     key: String,
+    operator_key: String,
     /// The sessions with the names `login-0`, `login-1` and so on.
     ids: Vec<String>,
     status: ClusterStatus,
@@ -30,6 +31,7 @@ impl Region {
         let status = crate::growth::until_even(&cluster, nodes).await;
         let mut region = Self {
             key: cluster.key("payg"),
+            operator_key: cluster.dev_file().operator_key,
             cluster,
             ids: Vec::new(),
             status,
@@ -270,7 +272,7 @@ async fn a_survivor_that_was_forgotten_gives_its_sessions_through_a_backup() {
         );
         let said = cluster
             .command(&line)
-            .env("PSP_OPERATOR_KEY", cluster.dev_file().operator_key)
+            .env("PSP_OPERATOR_KEY", &region.operator_key)
             .output()
             .unwrap();
         assert_eq!(

@@ -73,6 +73,8 @@ pub enum ReadReply {
     Unchanged {
         /// The version.
         version: Version,
+        /// See [`StoredSession::lacks_answer`]. It changes without a new version.
+        lacks_answer: bool,
         /// See [`ReadReply::Found`].
         staleness: Option<Duration>,
     },

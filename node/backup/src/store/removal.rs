@@ -67,7 +67,7 @@ impl BackupStore {
                 .await
             {
                 console::note(&format!(
-                    "the bucket keeps versions of removed objects, so no space is freed ({why}): allow s3:ListBucketVersions and s3:DeleteObjectVersion, or give it a rule that removes them"
+                    "the bucket keeps versions of removed objects, so no space is freed ({why}): give it a lifecycle rule that removes older versions"
                 ));
                 return false;
             }

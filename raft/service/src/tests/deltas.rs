@@ -66,6 +66,8 @@ async fn a_base_stays_as_long_as_a_version_needs_it() {
             (saved, stored)
         );
     }
+    save(&region, session, r#"{"cookies":[]}"#.to_owned()).await;
+    assert_eq!(bodies(&region, session), [2, 3], "a logout is stored whole");
     // This tenant keeps no older versions.
     put(&region, session, &login(1, 99)).await.unwrap();
     assert_eq!(bodies(&region, session), [1, 0]);

@@ -33,7 +33,7 @@ async fn a_known_version_is_answered_without_a_document() {
         let reply = region.read(node, request).await.unwrap();
         assert!(matches!(
             reply,
-            ReadReply::Unchanged { version, staleness: None } if version == Version::FIRST
+            ReadReply::Unchanged { version, staleness: None, .. } if version == Version::FIRST
         ));
     }
 }

@@ -51,6 +51,8 @@ struct LeaseRequests {
     granted: Option<Instant>,
     /// For the last lease that was refused. A refusal ends all leases that were asked for before.
     refused: Option<Instant>,
+    /// When the first refusal since the last grant came.
+    first_refused: Option<Instant>,
 }
 
 impl Lease {
@@ -65,14 +67,18 @@ impl Lease {
 
     /// Whether the node has just started, and has had no answer to a request for the lease.
     fn is_awaited(&self) -> bool {
-        let LeaseRequests { granted, refused } = *self.requests.lock();
+        let LeaseRequests {
+            granted, refused, ..
+        } = *self.requests.lock();
         granted.or(refused).is_none() && self.started.elapsed() < FIRST_LEASE_TIME
     }
 
-    /// Whether the last answer was a refusal, a moment ago.
+    /// Whether the refusals began a moment ago.
     fn was_just_refused(&self) -> bool {
-        let LeaseRequests { granted, refused } = *self.requests.lock();
-        refused > granted && refused.is_some_and(|asked| asked.elapsed() < FIRST_LEASE_TIME)
+        self.requests
+            .lock()
+            .first_refused
+            .is_some_and(|asked| asked.elapsed() < FIRST_LEASE_TIME)
     }
 
     /// How long ago the last granted lease was asked for.
@@ -82,7 +88,9 @@ impl Lease {
 
     /// Whether the lease that was granted last is still valid.
     pub(crate) fn holds(&self) -> bool {
-        let LeaseRequests { granted, refused } = *self.requests.lock();
+        let LeaseRequests {
+            granted, refused, ..
+        } = *self.requests.lock();
         granted.is_some_and(|asked| {
             refused < granted
                 && self.clock_rate.elapsed_since(asked) < LEASE_DURATION
@@ -94,12 +102,14 @@ impl Lease {
     pub(crate) fn granted(&self, asked: Instant) {
         let mut last = self.requests.lock();
         last.granted = last.granted.max(Some(asked));
+        last.first_refused = None;
     }
 
     /// The lease that was asked for at this time is refused, because the region is lost.
     pub(crate) fn refused(&self, asked: Instant) {
         let mut last = self.requests.lock();
         last.refused = last.refused.max(Some(asked));
+        last.first_refused.get_or_insert_with(Instant::now);
     }
 
     /// How long ago the last lease ended. `None` if there never was one.

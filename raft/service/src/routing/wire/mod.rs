@@ -136,7 +136,7 @@ struct WrittenHead {
 enum ReplyHead {
     Written(WrittenHead),
     Found(StoredHead, Option<Duration>),
-    Unchanged(Version, Option<Duration>),
+    Unchanged(Version, Added<bool>, Option<Duration>),
     Counted(u64),
     Listed(Part),
     Proposed(Outcome),
@@ -293,9 +293,14 @@ impl Reply {
                 ReplyHead::Found(head_of(&stored), staleness),
                 Some(stored.sections.encode()),
             ),
-            Self::Read(ReadReply::Unchanged { version, staleness }) => {
-                (ReplyHead::Unchanged(version, staleness), None)
-            }
+            Self::Read(ReadReply::Unchanged {
+                version,
+                lacks_answer,
+                staleness,
+            }) => (
+                ReplyHead::Unchanged(version, Added(lacks_answer), staleness),
+                None,
+            ),
             Self::Counted(count) => (ReplyHead::Counted(count), None),
             Self::Listed(part) => (ReplyHead::Listed(part), None),
             Self::Proposed(outcome) => (ReplyHead::Proposed(outcome), None),
@@ -336,8 +341,12 @@ impl Reply {
                 stored: Box::new(stored_of(&head, &body)?),
                 staleness,
             }),
-            ReplyHead::Unchanged(version, staleness) => {
-                Self::Read(ReadReply::Unchanged { version, staleness })
+            ReplyHead::Unchanged(version, Added(lacks_answer), staleness) => {
+                Self::Read(ReadReply::Unchanged {
+                    version,
+                    lacks_answer,
+                    staleness,
+                })
             }
             ReplyHead::Counted(count) => Self::Counted(count),
             ReplyHead::Listed(part) => Self::Listed(part),

@@ -69,6 +69,7 @@ fn replies() -> Vec<Reply> {
             staleness: Some(Duration::from_millis(5)),
         }),
         Reply::Read(ReadReply::Unchanged {
+            lacks_answer: true,
             version: Version::FIRST,
             staleness: None,
         }),

@@ -194,7 +194,8 @@ impl<'a> NameLookup<'a> {
         {
             return Ok(None);
         }
-        self.stored(self.claim(None, None)).await.map(Some)
+        let stored = self.stored(self.claim(None, None)).await?;
+        Ok(Some(stored).filter(|stored| stored.session != claim.session))
     }
 
     /// Whether [`Self::confirm`] is needed.

@@ -382,11 +382,14 @@ impl Reads {
         if let Some(old) = request.revision.filter(|old| *old != live.version) {
             return Box::pin(self.read_old_version(view, live, request, old)).await;
         }
-        let version = live.version;
-        // A refresh token is spent without a new version, and the client must hear of that.
-        let knows = request.known_versions.contains(&version) && !live.sharing().lacks_answer;
+        let unchanged = ReadReply::Unchanged {
+            version: live.version,
+            lacks_answer: live.sharing().lacks_answer,
+            staleness,
+        };
+        let knows = request.known_versions.contains(&live.version);
         if knows && request.scope.is_none() {
-            return Ok(ReadReply::Unchanged { version, staleness });
+            return Ok(unchanged);
         }
         let key = SessionKey::new(request.tenant, request.session);
         let plain = self.documents.open(view, key, live).await?;
@@ -394,7 +397,7 @@ impl Reads {
             return Err(Refused::NotFound.into());
         }
         if knows {
-            return Ok(ReadReply::Unchanged { version, staleness });
+            return Ok(unchanged);
         }
         Ok(ReadReply::Found {
             stored: Box::new(stored_session(key.session, live, &plain)),

@@ -191,7 +191,15 @@ impl SiteWrite {
     /// Whether the shard's format knows deltas, and one for this change may be small.
     pub(super) fn may_be_delta(&self, stored: &Sections, merged: &Merged) -> bool {
         let saved = &merged.document.sections;
-        self.has_note && delta::DOCUMENT_BYTES.contains(&saved.len()) && saved.resembles(stored)
+        let (old, new) = (stored.summary(), saved.summary());
+        // A base would keep what a logout has removed for longer than the older version does.
+        let removes = new.cookie_count < old.cookie_count
+            || new.origin_count < old.origin_count
+            || new.domain_count < old.domain_count;
+        !removes
+            && self.has_note
+            && delta::DOCUMENT_BYTES.contains(&saved.len())
+            && saved.resembles(stored)
     }
 
     /// The guard of the write's command. It takes the sealed table.

@@ -18,7 +18,10 @@ pub const KEPT_DAYS: u32 = 7;
 /// Most older versions of a session, for all reasons together.
 pub const MAX_OLDER_VERSIONS: usize = (MAX_REVISIONS + KEPT_DAYS) as usize + MAX_GOOD_VERSIONS;
 
-const _: () = assert!(MAX_OLDER_VERSIONS < u8::MAX as usize, "a slot is a byte");
+const _: () = assert!(
+    2 * (MAX_OLDER_VERSIONS + 1) <= u8::MAX as usize,
+    "a slot is a byte, and a delta needs two"
+);
 
 impl Live {
     /// Whether a write of equal content would leave the older versions as they are.
