@@ -24,7 +24,7 @@ use rocksdb::{CStrLike, DB, ReadOptions, ReadTier, Snapshot, WriteBatch};
 use crate::db::handle::DbHandle;
 use crate::db::options::{RocksEngine, without_log};
 use crate::db::shared_memory::SharedMemory;
-use crate::db::value_cache::ValueCache;
+use crate::db::value_cache::{ValueCache, is_cached};
 use crate::db::write_buffer::WriteBuffer;
 use crate::error::TabletError;
 use crate::state::flush::UnflushedCommits;
@@ -51,14 +51,17 @@ self_cell::self_cell!(
 /// What all views share until the next write to RocksDB: a snapshot of RocksDB, and the commits since then.
 struct ReadState {
     snapshot: OwnedSnapshot,
+    /// The last commit that the snapshot has.
+    generation: u64,
     /// The same for all states of a tablet.
     cache: Arc<ValueCache>,
     buffer: WriteBuffer,
 }
 
 impl ReadState {
-    fn new(handle: Arc<DbHandle>, cache: Arc<ValueCache>) -> Arc<Self> {
+    fn new(handle: Arc<DbHandle>, cache: Arc<ValueCache>, generation: u64) -> Arc<Self> {
         Arc::new(Self {
+            generation,
             snapshot: OwnedSnapshot::new(handle, |handle| handle.db().snapshot()),
             cache,
             buffer: WriteBuffer::default(),
@@ -124,12 +127,12 @@ impl RocksView {
 
 impl StateRead for RocksView {
     fn get(&self, key: &Key) -> Result<Option<Bytes>, StateError> {
-        let (state, generation) = (&self.state, self.generation);
+        let (state, generation) = (&self.state, self.state.generation);
+        if let Some(recent) = state.buffer.get(key, self.generation) {
+            return Ok(recent);
+        }
         if let Some(cached) = state.cache.get(key, generation) {
             return Ok(Some(cached));
-        }
-        if let Some(recent) = state.buffer.get(key, generation) {
-            return Ok(recent);
         }
         let value = self.get_base(key)?;
         Ok(value.inspect(|value| state.cache.offer(key, value, generation)))
@@ -211,7 +214,7 @@ impl RocksTablet {
             None => (0, None),
         };
         let cache = Arc::new(ValueCache::new(&engine.value_caches));
-        let state = ReadState::new(Arc::clone(&handle), cache);
+        let state = ReadState::new(Arc::clone(&handle), cache, 0);
         Ok(Self {
             group,
             handle,
@@ -247,8 +250,9 @@ impl RocksTablet {
         }
         let state = &head.state;
         let mut batch = WriteBatch::with_capacity_bytes(state.buffer.bytes());
-        let mut stored = Vec::new();
+        let (mut stored, mut cached) = (Vec::new(), Vec::new());
         state.buffer.for_each(|key, value| {
+            cached.extend(is_cached(key).then(|| (*key, value.cloned())));
             let key = keys::encode(key);
             match value {
                 Some(value) => {
@@ -270,7 +274,15 @@ impl RocksTablet {
             .db()
             .write_opt(batch, &without_log())
             .map_err(|error| self.handle.write_error("commit", &error))?;
-        head.state = ReadState::new(Arc::clone(&self.handle), Arc::clone(&state.cache));
+        state.cache.commit(
+            cached.iter().map(|(key, value)| (key, value.as_ref())),
+            head.generation,
+        );
+        head.state = ReadState::new(
+            Arc::clone(&self.handle),
+            Arc::clone(&state.cache),
+            head.generation,
+        );
         head.written_generation = head.generation;
         *self.latest.write() = RocksView::of(&head.state, head.generation);
         Ok(())
@@ -342,7 +354,7 @@ impl Tablet for RocksTablet {
         let bytes = u64::try_from(bytes + applied.len()).unwrap_or(u64::MAX);
         head.generation += 1;
         head.state.buffer.add(txn.changes(), head.generation);
-        head.state.cache.commit(txn.changes(), head.generation);
+
         *self.latest.write() = RocksView::of(&head.state, head.generation);
         head.applied = Some(Bytes::copy_from_slice(applied));
         head.unflushed_commits

@@ -1,50 +1,37 @@
-//! A cache of the values that each write of a session reads: its record and its tenant's counters, and before format 15
-//! its body and the rows of its older versions. Each lookup would cost microseconds in RocksDB, on each replica. The
-//! bodies in further slots are not cached: most are older versions, and would displace records.
+//! A cache of the small values in RocksDB that most requests read: a session's record, and its tenant's counters and keys.
+//! Each lookup there costs microseconds. Bodies are not cached: they would displace records.
 //!
-//! All views of a tablet share one cache, which each commit updates before it becomes visible.
+//! A commit changes only the write buffer, which readers ask first. The cache takes the buffer's values when RocksDB
+//! does. A generation here is that of a snapshot of RocksDB.
 //!
-//! Invariant: an entry has the newest value of its key, and the key has had this value since the entry's generation at
-//! the latest. So the entry holds for all views of that generation or later. Older views do not use it.
-
-use std::collections::HashMap;
+//! Invariant: an entry has RocksDB's newest value of its key, and the key has had this value since the entry's generation
+//! at the latest. So the entry holds for all snapshots of that generation or later. Older ones do not use it.
 
 use bytes::Bytes;
-use foldhash::fast::RandomState;
+use model::lru::Lru;
 use model::shard::INDEX_KEY_ID;
 use model::state::Key;
-use parking_lot::RwLock;
+use parking_lot::Mutex;
 
 use crate::db::shared_memory::SharedMemory;
 
 /// Estimated memory of an entry besides the length of its value, in bytes.
 const ENTRY_BYTES: usize = 256;
-/// A larger body is not cached: it would displace much, and reading it costs little beside writing it.
-const MAX_BODY_BYTES: usize = 8 * 1024;
 /// No larger value is cached, so that a single one cannot empty the cache.
 const MAX_VALUE_BYTES: usize = 64 * 1024;
 
 /// Whether values of this key may be in the cache.
-fn is_cached(key: &Key) -> bool {
-    is_read_through(key)
-        || matches!(
-            key,
-            Key::Head
-                | Key::Session(..)
-                | Key::Body(..)
-                | Key::Revision(..)
-                | Key::Retained(..)
-                | Key::RetainedBytes(_)
-                | Key::TenantCounters(_)
-                | Key::SitesIndexed(_)
-        )
-}
-
-/// Whether a value is also cached when it was read. Many requests read the format and their tenant's index key, and none
-/// writes them.
-fn is_read_through(key: &Key) -> bool {
-    matches!(key, Key::Format)
-        || matches!(key, Key::WrappedKey(_, session) if *session == INDEX_KEY_ID)
+pub(super) fn is_cached(key: &Key) -> bool {
+    matches!(
+        key,
+        Key::Head
+            | Key::Format
+            | Key::Session(..)
+            | Key::RetainedBytes(_)
+            | Key::TenantCounters(_)
+            | Key::TenantKeys(_)
+            | Key::SitesIndexed(_)
+    ) || matches!(key, Key::WrappedKey(_, session) if *session == INDEX_KEY_ID)
 }
 
 struct Entry {
@@ -60,43 +47,34 @@ impl Entry {
 
 #[derive(Default)]
 struct Entries {
-    values: HashMap<Key, Entry, RandomState>,
+    values: Lru<Key, Entry, { usize::MAX }>,
     bytes: usize,
-    /// The generation of the last commit.
+    /// The generation of the newest snapshot.
     generation: u64,
 }
 
 impl Entries {
-    fn set(&mut self, key: &Key, value: Option<&Bytes>) {
-        let limit = match key {
-            Key::Body(..) => MAX_BODY_BYTES,
-            _ => MAX_VALUE_BYTES,
-        };
-        let old = match value.filter(|value| value.len() <= limit) {
-            Some(value) => {
-                let (generation, value) = (self.generation, value.clone());
-                let entry = Entry { generation, value };
-                self.bytes += entry.bytes();
-                self.values.insert(*key, entry)
-            }
-            None => self.values.remove(key),
-        };
-        self.bytes -= old.map_or(0, |old| old.bytes());
-    }
-
-    /// Removes at least the older half of the entries. There must be one.
-    fn evict(&mut self) {
-        let mut ages: Vec<u64> = self.values.values().map(|it| it.generation).collect();
-        let middle = (ages.len() - 1) / 2;
-        let median = *ages.select_nth_unstable(middle).1;
-        self.values.retain(|_, entry| entry.generation > median);
-        self.bytes = self.values.values().map(Entry::bytes).sum();
+    fn set(&mut self, key: &Key, value: Option<&Bytes>, max_bytes: usize) {
+        self.bytes -= self.values.remove(key).map_or(0, |old| old.bytes());
+        if let Some(value) = value.filter(|value| value.len() <= MAX_VALUE_BYTES) {
+            let entry = Entry {
+                generation: self.generation,
+                value: value.clone(),
+            };
+            self.bytes += entry.bytes();
+            self.values.insert(*key, entry);
+        }
+        while self.bytes > max_bytes
+            && let Some(oldest) = self.values.evict()
+        {
+            self.bytes -= oldest.bytes();
+        }
     }
 }
 
 /// The cache of one tablet.
 pub(super) struct ValueCache {
-    entries: RwLock<Entries>,
+    entries: Mutex<Entries>,
     memory: SharedMemory,
 }
 
@@ -104,46 +82,38 @@ impl ValueCache {
     /// An empty cache for a tablet of generation 0.
     pub(super) fn new(memory: &SharedMemory) -> Self {
         Self {
-            entries: RwLock::default(),
+            entries: Mutex::default(),
             memory: memory.clone(),
         }
     }
 
-    /// Takes the changes of the next commit. Call it before a view of that generation exists.
+    /// Takes the changes that RocksDB has got. Call it before a snapshot of that generation is read.
     pub(super) fn commit<'a>(
         &self,
         changes: impl Iterator<Item = (&'a Key, Option<&'a Bytes>)>,
         generation: u64,
     ) {
-        let mut entries = self.entries.write();
+        let mut entries = self.entries.lock();
         entries.generation = generation;
         for (key, value) in changes.filter(|(key, _)| is_cached(key)) {
-            entries.set(key, value);
-        }
-        while entries.bytes > self.memory.share() {
-            entries.evict();
+            entries.set(key, value, self.memory.share());
         }
     }
 
-    /// The value that a view of this generation has under the key. `None` if the cache does not know.
+    /// The value that a snapshot of this generation has under the key. `None` if the cache does not know.
     pub(super) fn get(&self, key: &Key, generation: u64) -> Option<Bytes> {
-        if !is_cached(key) {
-            return None;
-        }
-        let entries = self.entries.read();
+        let mut entries = is_cached(key).then(|| self.entries.lock())?;
         let entry = entries.values.get(key)?;
         (entry.generation <= generation).then(|| entry.value.clone())
     }
 
-    /// Offers a value that a view of this generation has read.
+    /// Offers a value that was read from a snapshot of this generation.
     pub(super) fn offer(&self, key: &Key, value: &Bytes, generation: u64) {
-        if !is_read_through(key) {
-            return;
-        }
-        let mut entries = self.entries.write();
-        // After another commit, the value may not be the newest one.
-        if entries.generation == generation && entries.bytes < self.memory.share() {
-            entries.set(key, Some(value));
+        // The value in an older snapshot may not be the newest one.
+        if let Some(mut entries) = is_cached(key).then(|| self.entries.lock())
+            && entries.generation == generation
+        {
+            entries.set(key, Some(value), self.memory.share());
         }
     }
 }
@@ -188,7 +158,7 @@ mod tests {
     }
 
     fn value() -> impl Strategy<Value = Option<Bytes>> {
-        let length = prop_oneof![4 => Just(9), 1 => Just(MAX_BODY_BYTES + 1)];
+        let length = prop_oneof![4 => Just(9), 1 => Just(8192)];
         prop::option::of((any::<u8>(), length).prop_map(|(byte, length)| vec![byte; length].into()))
     }
 
@@ -204,7 +174,7 @@ mod tests {
             let mut views = vec![BTreeMap::from([(INDEX_KEY, Some(Bytes::from_static(b"first")))])];
             for (generation, (changes, behind)) in (1..).zip(steps) {
                 commit(&cache, &changes, generation);
-                prop_assert!(cache.entries.read().bytes <= bytes);
+                prop_assert!(cache.entries.lock().bytes <= bytes);
                 let mut next = views.last().cloned().unwrap();
                 next.extend(changes);
                 views.push(next);
@@ -223,27 +193,27 @@ mod tests {
     }
 
     #[test]
-    fn records_and_small_bodies_are_cached_but_no_chunks_or_session_keys() {
+    fn records_are_cached_but_no_bodies_chunks_or_session_keys() {
         let memory = SharedMemory::new(1 << 20);
         let cache = ValueCache::new(&memory);
-        let large = MAX_BODY_BYTES + 1;
+        let large = 8192;
         for (number, bytes) in [(1, 9), (2, 9), (3, 9), (4, large), (6, large)] {
             put(&cache, number, bytes, number.into());
         }
         put(&cache, 7, MAX_VALUE_BYTES + 1, 7);
         let cached = [1, 2, 3, 4, 6, 7].map(|number| cache.get(&key(number), 7).is_some());
-        assert_eq!(cached, [false, false, true, false, true, false]);
+        assert_eq!(cached, [false, false, false, false, true, false]);
     }
 
     #[test]
-    fn only_the_index_key_and_the_format_are_cached_when_they_are_read() {
+    fn the_same_kinds_are_also_cached_when_they_are_read() {
         let memory = SharedMemory::new(1 << 20);
         let cache = ValueCache::new(&memory);
         for number in [0, 2, 6] {
             cache.offer(&key(number), &Bytes::from_static(b"read"), 0);
         }
         let cached = [0, 2, 6].map(|number| cache.get(&key(number), 0).is_some());
-        assert_eq!(cached, [true, false, false]);
+        assert_eq!(cached, [true, false, true]);
         let (old, new) = (Bytes::from_static(b"old"), Bytes::from_static(b"new"));
         cache.offer(&Key::Format, &old, 0);
         assert_eq!(cache.get(&Key::Format, 0), Some(old));
@@ -252,17 +222,21 @@ mod tests {
     }
 
     #[test]
-    fn a_full_cache_drops_its_older_half_and_caches_share_their_memory() {
+    fn a_full_cache_drops_what_was_used_longest_ago_and_caches_share_their_memory() {
         let memory = SharedMemory::new(8 * (ENTRY_BYTES + 9));
         let cache = ValueCache::new(&memory);
         let cached = || (10..20).filter(|number| cache.get(&key(*number), 99).is_some());
         for number in 10..19 {
             put(&cache, number, 9, number.into());
         }
-        assert_eq!(cached().collect::<Vec<_>>(), [15, 16, 17, 18]);
+        assert_eq!(
+            cached().collect::<Vec<_>>(),
+            [11, 12, 13, 14, 15, 16, 17, 18]
+        );
+        cache.get(&key(11), 99).unwrap();
         let _other = ValueCache::new(&memory);
         put(&cache, 19, 9, 19);
-        assert_eq!(cached().collect::<Vec<_>>(), [18, 19]);
+        assert_eq!(cached().collect::<Vec<_>>(), [11, 17, 18, 19]);
     }
 
     /// A state that notes the reads which a tablet would pass on to RocksDB.

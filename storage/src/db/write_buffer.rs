@@ -1,7 +1,7 @@
 //! The write buffer: the commits that RocksDB does not have yet, in memory.
 //!
 //! Writing a key through a memtable costs RocksDB some microseconds, most of them waiting for memory. So commits are
-//! collected in a [`WriteBuffer`], a sorted map with versions, and written to RocksDB together, in key order and each
+//! collected in a [`WriteBuffer`], a map with versions, and written to RocksDB together, in key order and each
 //! key once. Durability does not change: a commit is durable only after a flush, and a flush writes the buffer out
 //! first.
 //!
@@ -10,10 +10,11 @@
 //!   earlier. If there is none, the view sees the value in RocksDB. The buffer only grows, so a view may keep it for
 //!   any time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::mem::discriminant;
 
 use bytes::Bytes;
+use foldhash::fast::RandomState;
 use model::state::Key;
 use parking_lot::RwLock;
 
@@ -50,8 +51,27 @@ impl Drop for Version {
 
 #[derive(Default)]
 struct Entries {
-    newest: BTreeMap<Key, Version>,
+    /// Records and bodies: each write changes them, and few requests scan them.
+    hashed: HashMap<Key, Version, RandomState>,
+    sorted: BTreeMap<Key, Version>,
     bytes: usize,
+}
+
+const fn is_hashed(key: &Key) -> bool {
+    matches!(key, Key::Session(..) | Key::Body(..) | Key::BodySlot(..))
+}
+
+impl Entries {
+    /// The wanted records and bodies, in key order.
+    fn sort_hashed(&self, is_wanted: impl Fn(&Key) -> bool) -> Vec<(&Key, &Version)> {
+        let mut wanted: Vec<_> = self
+            .hashed
+            .iter()
+            .filter(|(key, _)| is_wanted(key))
+            .collect();
+        wanted.sort_unstable_by_key(|(key, _)| *key);
+        wanted
+    }
 }
 
 /// The write buffer: the commits since the last write to RocksDB.
@@ -68,19 +88,26 @@ impl WriteBuffer {
         let mut entries = self.0.write();
         for (key, value) in changes {
             entries.bytes += ENTRY_BYTES + value.map_or(0, Bytes::len);
-            let version = Version {
+            let new = || Version {
                 generation,
                 value: value.cloned(),
                 older: None,
             };
-            match entries.newest.entry(*key) {
-                std::collections::btree_map::Entry::Vacant(place) => {
-                    place.insert(version);
-                }
-                std::collections::btree_map::Entry::Occupied(mut place) => {
-                    let older = std::mem::replace(place.get_mut(), version);
-                    place.get_mut().older = Some(Box::new(older));
-                }
+            let replace = |newest: &mut Version| {
+                newest.older = Some(Box::new(std::mem::replace(newest, new())))
+            };
+            if is_hashed(key) {
+                entries
+                    .hashed
+                    .entry(*key)
+                    .and_modify(replace)
+                    .or_insert_with(new);
+            } else {
+                entries
+                    .sorted
+                    .entry(*key)
+                    .and_modify(replace)
+                    .or_insert_with(new);
             }
         }
     }
@@ -94,7 +121,12 @@ impl WriteBuffer {
     /// means that RocksDB has the answer.
     pub(super) fn get(&self, key: &Key, generation: u64) -> Option<Option<Bytes>> {
         let entries = self.0.read();
-        let version = entries.newest.get(key)?.at(generation)?;
+        let newest = if is_hashed(key) {
+            entries.hashed.get(key)
+        } else {
+            entries.sorted.get(key)
+        };
+        let version = newest?.at(generation)?;
         Some(version.value.clone())
     }
 
@@ -109,9 +141,12 @@ impl WriteBuffer {
         let kind = discriminant(from);
         let entries = self.0.read();
         let mut values = 0;
-        entries
-            .newest
-            .range(*from..)
+        let hashed = is_hashed(from)
+            .then(|| entries.sort_hashed(|key| discriminant(key) == kind && key >= from));
+        hashed
+            .into_iter()
+            .flatten()
+            .chain(entries.sorted.range(*from..))
             .take_while(|(key, _)| discriminant(*key) == kind)
             .filter_map(|(key, newest)| Some((*key, newest.at(generation)?.value.clone())))
             .take_while(|(_, value)| {
@@ -122,10 +157,14 @@ impl WriteBuffer {
             .collect()
     }
 
-    /// Calls `show` for the newest version of each key, in key order.
+    /// Calls `show` for the newest version of each key, in key order within each kind.
     pub(super) fn for_each(&self, mut show: impl FnMut(&Key, Option<&Bytes>)) {
         let entries = self.0.read();
-        for (key, version) in &entries.newest {
+        for (key, version) in entries
+            .sort_hashed(|_| true)
+            .into_iter()
+            .chain(&entries.sorted)
+        {
             show(key, version.value.as_ref());
         }
     }
