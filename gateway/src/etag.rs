@@ -10,6 +10,7 @@
 //!
 //! Proxies that compress an answer make its tag weak. So `If-Match` also accepts weak tags, against RFC 9110, section
 //! 13.1.1: the version in them is still exact.
+use std::fmt::Write as _;
 
 use document::forms::Output;
 use document::playwright::Encoding;
@@ -89,10 +90,14 @@ impl Tag {
     /// Never: a tag is visible ASCII.
     #[must_use]
     pub fn value(&self) -> HeaderValue {
-        let session = self.session.map_or_else(String::new, |id| format!("@{id}"));
         let weak = if self.weak { "W/" } else { "" };
         let (format, coding) = (self.format.suffix(), self.coding.suffix());
-        let text = format!("{weak}\"{}{format}{coding}{session}\"", self.version);
+        let mut text = String::with_capacity(96);
+        let written = match self.session {
+            Some(id) => write!(text, "{weak}\"{}{format}{coding}@{id}\"", self.version),
+            None => write!(text, "{weak}\"{}{format}{coding}\"", self.version),
+        };
+        written.expect("a string takes what is written");
         HeaderValue::from_str(&text).expect("a tag is visible ASCII")
     }
 }

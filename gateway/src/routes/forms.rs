@@ -18,7 +18,8 @@ use crate::etag::Format;
 use crate::negotiate::INLINE_BYTES;
 use crate::respond::{Answer, append_warning, run_blocking};
 
-/// Bodies up to this size are searched on the runtime's thread. That takes less time than converting [`INLINE_BYTES`].
+/// Bodies up to this size are searched, and usual states converted, on the runtime's thread. That takes less time than
+/// another conversion of [`INLINE_BYTES`].
 const SNIFF_INLINE_BYTES: usize = 256 * 1024;
 /// A conversion that could write more runs on a blocking thread, however short its input is.
 const MAX_INLINE_OUTPUT_BYTES: usize = 4 * 1024 * 1024;
@@ -188,8 +189,12 @@ async fn export(
         return Ok(converted);
     }
     let source = FieldsId::of(&sections);
-    let Exported { body, warnings } =
-        sized(sections.len(), move || forms::export(&sections, output)).await??;
+    let usual = (sections.len() <= SNIFF_INLINE_BYTES)
+        .then(|| forms::export_usual_state(&sections, output));
+    let Exported { body, warnings } = match usual.flatten() {
+        Some(exported) => exported,
+        None => sized(sections.len(), move || forms::export(&sections, output)).await??,
+    };
     let converted = (body.into_boxed_slice().into(), warnings);
     call.app.forms.insert(session, output, source, &converted);
     Ok(converted)
@@ -231,6 +236,13 @@ pub(super) async fn import(
     let body = body.clone();
     let may_be_plain = matches!(form, None | Some(Form::Psp)) && url.is_none();
     let is_short = body.len() <= SNIFF_INLINE_BYTES;
+    if is_short
+        && form == Some(Form::Playwright)
+        && url.is_none()
+        && let Some(imported) = forms::import_usual_state(&body)
+    {
+        return Ok(imported);
+    }
     let is_plain = if may_be_plain && !is_short {
         let body = body.clone();
         run_blocking(move || forms::is_plain_psp(&body)).await?

@@ -59,6 +59,9 @@ pub struct Exported {
 /// # Errors
 /// When the stored document cannot be read, or the result is too large.
 pub fn export(sections: &Sections, output: Output) -> Result<Exported, DocumentError> {
+    if let Some(exported) = export_usual_state(sections, output) {
+        return Ok(exported);
+    }
     match output {
         Output::Playwright(encoding) => export_state(sections, encoding, Extent::Playwright),
         Output::WholeState(encoding) => export_state(sections, encoding, Extent::Whole),
@@ -68,20 +71,26 @@ pub fn export(sections: &Sections, output: Output) -> Result<Exported, DocumentE
     }
 }
 
+/// What [`export`] gives for a state as Playwright writes it, in little more time than a copy takes. `None` for other logins and forms.
+#[must_use]
+pub fn export_usual_state(sections: &Sections, output: Output) -> Option<Exported> {
+    let is_state = matches!(
+        (output, sections.text(Field::BrowserContext)),
+        (Output::Playwright(_), _) | (Output::WholeState(_), None)
+    );
+    let body = is_state.then(|| usual::export_state(sections))??;
+    check_export_size(body.len()).ok()?;
+    Some(Exported {
+        body,
+        warnings: Vec::new(),
+    })
+}
+
 fn export_state(
     sections: &Sections,
     encoding: Option<Encoding>,
     extent: Extent,
 ) -> Result<Exported, DocumentError> {
-    if (extent == Extent::Playwright || sections.text(Field::BrowserContext).is_none())
-        && let Some(body) = usual::export_state(sections)
-    {
-        check_export_size(body.len())?;
-        return Ok(Exported {
-            body,
-            warnings: Vec::new(),
-        });
-    }
     let (mut warnings, mut list) = (Warnings::default(), vec![b'[']);
     warn_of_encrypted(sections, &[Field::Origins, Field::IndexedDb], &mut warnings);
     if extent == Extent::Playwright {

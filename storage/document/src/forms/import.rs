@@ -133,6 +133,13 @@ pub fn import_for(
     })
 }
 
+/// What [`import`] gives for a state as Playwright writes it, in little more time than a copy takes. `None` for other bodies.
+#[must_use]
+pub fn import_usual_state(body: &Bytes) -> Option<Imported> {
+    let (body, storage) = usual::import_state(&checked(body).ok()?)?;
+    Imported::of_login(body, storage).ok()
+}
+
 /// Checks a PSP document that replaces a browser's login. It may be a storage state, which looks the same.
 ///
 /// # Errors

@@ -45,10 +45,10 @@ pub use address::Address;
 pub(crate) use address::{MAX_HOST, canonical_host, canonical_path};
 pub(crate) use cookie::Cookie;
 pub use export::{
-    Exported, Output, cookie_header, export, has_doubtful_cookies, selenium_cookies,
-    stored_cookie_warnings,
+    Exported, Output, cookie_header, export, export_usual_state, has_doubtful_cookies,
+    selenium_cookies, stored_cookie_warnings,
 };
-pub use import::{Form, check_login, import, import_for};
+pub use import::{Form, check_login, import, import_for, import_usual_state};
 pub use imported::{Imported, Storage};
 pub use omissions::has_only_expired_cookies;
 pub use sniff::is_plain_psp;

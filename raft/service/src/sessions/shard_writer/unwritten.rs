@@ -64,7 +64,7 @@ impl ShardWriter {
         job.group.barrier(timeout).await?;
         // A deposed leader, and a new one, may have compared an outdated version.
         let session = job.request.session;
-        let record = Record::load(&View::of(job.group)?, job.request.tenant, session)?;
+        let record = Record::load_shared(&View::of(job.group)?, job.session_key())?;
         if !matches!(record, Some(Record::Live(now)) if now.stamp() == live.stamp() && now.moving == live.moving)
         {
             return Ok(RoundResult::Again);
