@@ -195,7 +195,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             })
             .collect();
         self.format.note(format).await;
-        self.log.append(
+        self.log.append_in_task(
             entries,
             Box::new(move |result| callback.io_completed(result)),
         );

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 
 use super::admission::Admission;
 use super::group::{Group, GroupState};
-use super::queue::{Action, Op};
+use super::queue::{Action, Op, Wakeup};
 use super::read;
 use super::shared::Shared;
 use super::types::{Callback, Entry, LogId, LogState, Vote};
@@ -45,6 +45,17 @@ impl GroupLog {
     /// entry is longer than half a segment; `StorageFull` if the queue is four times as long as
     /// [`LogEngine::is_full`](super::LogEngine::is_full) allows; or the disk's error, if the log has failed.
     pub fn append(&self, entries: Vec<Entry>, done: Callback) {
+        self.append_with(entries, done, Wakeup::Now);
+    }
+
+    /// The same for a task of a runtime: the writer begins when the other ready tasks have run. So the caller must not
+    /// block its thread until `done` is called.
+    pub fn append_in_task(&self, entries: Vec<Entry>, done: Callback) {
+        self.append_with(entries, done, Wakeup::Later);
+        self.shared.queue.wake_after_turn();
+    }
+
+    fn append_with(&self, entries: Vec<Entry>, done: Callback, wakeup: Wakeup) {
         let config = &self.shared.config;
         let bytes = OP_BYTES
             + entries
@@ -59,7 +70,7 @@ impl GroupLog {
                 entries: entries.clone(),
                 written: 0,
             };
-            self.push(state, action, Some(done), bytes)?;
+            self.push(state, action, Some(done), bytes, wakeup)?;
             state.append(entries);
             Ok(())
         });
@@ -69,7 +80,7 @@ impl GroupLog {
     /// Saves a vote. [`GroupLog::vote`] returns it from then on. `done` is called when it is durable.
     pub fn save_vote(&self, vote: Vote, done: Callback) {
         let result = self.group.change(|state| {
-            self.push(state, Action::Vote(vote), Some(done), OP_BYTES)?;
+            self.push(state, Action::Vote(vote), Some(done), OP_BYTES, Wakeup::Now)?;
             state.metadata.vote = Some(vote);
             Ok(())
         });
@@ -86,7 +97,13 @@ impl GroupLog {
     pub fn truncate_after(&self, last: Option<u64>, done: Callback) {
         let next = last.map_or(0, |last| last.saturating_add(1));
         let result = self.group.change(|state| {
-            self.push(state, Action::Truncate { next }, Some(done), OP_BYTES)?;
+            self.push(
+                state,
+                Action::Truncate { next },
+                Some(done),
+                OP_BYTES,
+                Wakeup::Now,
+            )?;
             state.truncate(next);
             Ok(())
         });
@@ -104,7 +121,7 @@ impl GroupLog {
             {
                 return Ok(());
             }
-            self.push(state, Action::Purge(upto), None, OP_BYTES)?;
+            self.push(state, Action::Purge(upto), None, OP_BYTES, Wakeup::Now)?;
             state.purge(upto);
             Ok(())
         });
@@ -250,7 +267,7 @@ impl GroupLog {
 
     pub(crate) fn remove(&self, done: Callback) {
         let result = self.group.change(|state| {
-            self.push(state, Action::Remove, Some(done), OP_BYTES)?;
+            self.push(state, Action::Remove, Some(done), OP_BYTES, Wakeup::Now)?;
             state.remove();
             Ok(())
         });
@@ -265,6 +282,7 @@ impl GroupLog {
         action: Action,
         done: Option<Callback>,
         bytes: usize,
+        wakeup: Wakeup,
     ) -> Result<(), (Callback, io::Error)> {
         let no_callback = || -> Callback { Box::new(|_| ()) };
         if state.removed {
@@ -284,7 +302,7 @@ impl GroupLog {
             // Counted first: the writer may finish the operation as soon as it is queued.
             self.group.begin_operation();
         }
-        let refused = self.shared.queue.push(op, |load| {
+        let refused = self.shared.queue.push(op, wakeup, |load| {
             bounded
                 && (load.ops >= REJECT_FACTOR * config.queue_ops
                     || load.bytes >= REJECT_FACTOR * config.queue_bytes)

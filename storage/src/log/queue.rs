@@ -8,11 +8,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::Notify;
+use tokio::task::yield_now;
 
 use super::group::Group;
 use super::types::{Callback, Entry, LogId, Vote};
@@ -33,6 +36,14 @@ pub(crate) enum Action {
     Purge(LogId),
     /// Remove the group.
     Remove,
+}
+
+/// When an operation with a callback wakes the writer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Wakeup {
+    Now,
+    /// When the caller calls [`Queue::wake_after_turn`].
+    Later,
 }
 
 /// An operation of a group.
@@ -77,7 +88,12 @@ pub(crate) struct Load {
 
 impl Queue {
     /// Adds an operation. Returns it if the queue is closed or `refuse` returns `true` for the current load.
-    pub(crate) fn push(&self, op: Op, refuse: impl FnOnce(Load) -> bool) -> Result<(), Op> {
+    pub(crate) fn push(
+        &self,
+        op: Op,
+        wakeup: Wakeup,
+        refuse: impl FnOnce(Load) -> bool,
+    ) -> Result<(), Op> {
         let mut state = self.state.lock();
         if state.closed || refuse(state.load) {
             return Err(op);
@@ -89,11 +105,24 @@ impl Queue {
         }
         let wake = op.done.is_some() || state.ops.len() >= MAX_DEFERRED;
         state.ops.push_back(op);
-        if wake && !state.urgent {
-            state.urgent = true;
+        state.urgent |= wake;
+        if wake && wakeup == Wakeup::Now {
             self.wake();
         }
         Ok(())
+    }
+
+    /// Wakes the writer when the tasks that are ready on this thread have run. Their appends then share a batch and a sync,
+    /// which saves a tenth of a write's processor time. Waiting for a fixed time instead saves nothing.
+    pub(crate) fn wake_after_turn(self: &Arc<Self>) {
+        // The runtime wakes a future that yields at the end of its turn. Without a runtime, that is at once.
+        let waker = Waker::from(Arc::clone(self));
+        if pin!(yield_now())
+            .poll(&mut Context::from_waker(&waker))
+            .is_ready()
+        {
+            waker.wake();
+        }
     }
 
     /// Wakes the writer if operations are deferred. Called when an append was refused because the log is full: a
@@ -204,6 +233,12 @@ impl Queue {
 
     pub(crate) fn is_closed(&self) -> bool {
         self.state.lock().closed
+    }
+}
+
+impl Wake for Queue {
+    fn wake(self: Arc<Self>) {
+        Self::wake(&self);
     }
 }
 

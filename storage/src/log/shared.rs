@@ -23,7 +23,7 @@ use super::stats::LogStats;
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) config: LogConfig,
-    pub(crate) queue: Queue,
+    pub(crate) queue: Arc<Queue>,
     pub(crate) groups: RwLock<BTreeMap<u32, Arc<Group>>>,
     pub(crate) readable: Arc<ReadableSegments>,
     pub(crate) stats: Mutex<LogStats>,
@@ -60,7 +60,7 @@ impl Shared {
     ) -> Self {
         Self {
             config,
-            queue: Queue::default(),
+            queue: Arc::default(),
             groups: RwLock::new(groups),
             readable,
             stats: Mutex::default(),
