@@ -86,7 +86,7 @@ fn apply_data(
     effects: &mut Effects,
 ) -> Result<ApplyReply, StateError> {
     // A decoding error comes from the log, not from the state: another replica's state would not help.
-    let entry = codec::decode::<GroupEntry>(&data.0);
+    let entry = decode_to_apply(data);
     match entry.map_err(|error| StateError::Io(format!("entry: {error}")))? {
         GroupEntry::Shard(mut entry) => {
             entry.apply_version = effects.adopt_format(txn, entry.apply_version)?;
@@ -102,6 +102,18 @@ fn apply_data(
             effects.log_time = effects.log_time.max(entry.log_time);
             Ok(ApplyReply::Meta(outcomes))
         }
+    }
+}
+
+/// The blobs of an entry that has only updates are slices of it. Only their events keep them, and a group's history drops
+/// those together. Other commands store blobs as they are, and a small one would keep the whole entry in memory.
+fn decode_to_apply(data: &EncodedEntry) -> Result<GroupEntry, codec::CodecError> {
+    let shared = codec::decode_shared(&data.0)?;
+    let is_update = |command: &shard::Command| matches!(command, shard::Command::Update { .. });
+    if matches!(&shared, GroupEntry::Shard(entry) if entry.commands.iter().all(is_update)) {
+        Ok(shared)
+    } else {
+        codec::decode(&data.0)
     }
 }
 

@@ -40,7 +40,12 @@ pub(super) fn apply(
     {
         return Ok(Outcome::Rejected(Rejection::Late));
     }
-    let record = Record::load(state, target.tenant, target.session)?;
+    // An update replaces the summary and the note, so its event does not keep the old record in memory.
+    let record = if matches!(command, Command::Update { .. }) {
+        Record::load_shared(state, SessionKey::new(target.tenant, target.session))?
+    } else {
+        Record::load(state, target.tenant, target.session)?
+    };
     if let Some(outcome) = known_outcome(state, &target, record.as_ref())? {
         return Ok(outcome);
     }

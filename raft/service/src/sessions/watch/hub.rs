@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use model::codec;
 use model::id::{GroupId, SessionKey, Version};
 use model::shard::{Event, EventKind};
 use parking_lot::{Mutex, RwLock};
@@ -154,10 +155,19 @@ impl Hub {
         let mut hub = hub.lock();
         for mut event in events {
             // Watchers need neither the remembered request ids nor the sealed parts of the sharing state.
-            if let EventKind::Updated(live, _) = &mut event.kind {
+            if let EventKind::Updated(live, body) = &mut event.kind {
                 live.remembered.clear();
                 if let Some(sharing) = live.sharing.as_deref_mut() {
                     (sharing.sites, sharing.answers, sharing.activity) = (None, None, None);
+                }
+                // Blobs may be slices of the log entry, and a lock's holder one of the old record. No limit counts those.
+                if live.sharing().lock.is_some()
+                    || hub
+                        .subscribers
+                        .contains_key(&SessionKey::new(event.tenant, event.session))
+                {
+                    (*live, *body) = codec::decode(&codec::encode(&(&*live, &*body)))
+                        .expect("what was encoded decodes");
                 }
             }
             let event = Arc::new(event);
