@@ -94,7 +94,7 @@ impl WriteBuffer {
                 older: None,
             };
             let replace = |newest: &mut Version| {
-                newest.older = Some(Box::new(std::mem::replace(newest, new())))
+                newest.older = Some(Box::new(std::mem::replace(newest, new())));
             };
             if is_hashed(key) {
                 entries

@@ -40,12 +40,7 @@ pub(super) fn apply(
     {
         return Ok(Outcome::Rejected(Rejection::Late));
     }
-    // An update replaces the summary and the note, so its event does not keep the old record in memory.
-    let record = if matches!(command, Command::Update { .. }) {
-        Record::load_shared(state, SessionKey::new(target.tenant, target.session))?
-    } else {
-        Record::load(state, target.tenant, target.session)?
-    };
+    let record = target.load_record(state, command)?;
     if let Some(outcome) = known_outcome(state, &target, record.as_ref())? {
         return Ok(outcome);
     }

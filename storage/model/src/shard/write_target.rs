@@ -1,9 +1,10 @@
 //! What the commands that write a session have in common.
 
-use crate::id::{SessionId, TenantId};
-use crate::shard::record::{Live, RequestOutcome};
+use crate::id::{SessionId, SessionKey, TenantId};
+use crate::shard::record::{Live, Record, RequestOutcome};
 use crate::shard::sharing::{SitesUpdate, guard_of};
 use crate::shard::{Command, IdempotencyTag, RememberedRequest, RequestTag, Touch};
+use crate::state::{StateError, StateRead};
 use crate::time::UnixMillis;
 
 /// The fields that the commands share.
@@ -71,6 +72,19 @@ impl<'a> Target<'a> {
             is_use: true,
             sites: guard_of(command).and_then(|guard| guard.update.as_ref()),
             now,
+        }
+    }
+
+    /// An update replaces the summary and the note, so its event keeps no slice of the old record.
+    pub(super) fn load_record(
+        &self,
+        state: &impl StateRead,
+        command: &Command,
+    ) -> Result<Option<Record>, StateError> {
+        if matches!(command, Command::Update { .. }) {
+            Record::load_shared(state, SessionKey::new(self.tenant, self.session))
+        } else {
+            Record::load(state, self.tenant, self.session)
         }
     }
 
