@@ -69,7 +69,7 @@ fn replies() -> Vec<Reply> {
             staleness: Some(Duration::from_millis(5)),
         }),
         Reply::Read(ReadReply::Unchanged {
-            lacks_answer: true,
+            lacks_answer: false,
             version: Version::FIRST,
             staleness: None,
         }),
