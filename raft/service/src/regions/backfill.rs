@@ -4,6 +4,8 @@
 //! Each shard counts its sessions with copies, and the copies that it has (`model::shard::ReplicationCounts`). So its
 //! records are read only if something has to change.
 
+use model::meta::history;
+use model::time::UnixMillis;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -118,8 +120,17 @@ impl Backfill {
         let regions = tenant.residency.fingerprint();
         // The tenant's regions have changed since its sessions were sent, so they are sent again.
         let again = has.without_lease + has.with_lease > 0 && has.sent_to != regions;
-        let stays = wanted != ReplicationKind::None && tenant.residency.allows(self.node.region);
+        let stays =
+            wanted != ReplicationKind::None && tenant.residency.gets_copies(self.node.region);
         if !stays && has.replicas > 0 {
+            // The copies may have come for a later change of the tenant.
+            if self
+                .node
+                .tenant(tenant.id)?
+                .is_some_and(|now| now.version != tenant.version)
+            {
+                return Err(TryError::NotReady(NotReadyReason::Stale));
+            }
             let goes = |record: &Record| matches!(record, Record::Replica(_));
             // Removes copies of every round.
             let drop = |sessions| ReplicationStep::RemoveReplicas(sessions, u32::MAX);
@@ -261,9 +272,10 @@ impl Backfill {
     }
 }
 
-/// Whether a shard has sessions with automatic failover that it has not sent to their tenant's regions. Since format 15.
+/// Whether a shard has sessions that it has not sent to their tenant's regions. Tenants that have changed after this time
+/// do not count. Since format 15.
 #[derive(Encode, Decode)]
-pub(crate) struct LacksCopiesQuery;
+pub(crate) struct LacksCopiesQuery(pub(crate) UnixMillis);
 
 impl GroupQuery for LacksCopiesQuery {
     const NUMBER: u8 = 84;
@@ -273,16 +285,21 @@ impl GroupQuery for LacksCopiesQuery {
     async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<bool, TryError> {
         node.meta()?.barrier(time_left(at.deadline)?).await?;
         for tenant in node.read_meta(tenants::all)? {
+            let kind = tenant.replication.replication_kind();
             if tenant.erased.is_none()
-                && tenant.replication.replication_kind() == ReplicationKind::Leased
+                && kind != ReplicationKind::None
+                && node.read_meta(|view| history::copies_changed(view, tenant.id))? <= self.0
             {
                 let (has, live) = (
                     ReplicationCounts::load(&at.view, tenant.id)?,
                     shard::live_sessions(&at.view, tenant.id)?,
                 );
-                if has.with_lease < live
-                    || live > 0 && has.sent_to != tenant.residency.fingerprint()
-                {
+                let sent = if kind == ReplicationKind::Leased {
+                    has.with_lease
+                } else {
+                    has.without_lease
+                };
+                if sent < live || live > 0 && has.sent_to != tenant.residency.fingerprint() {
                     return Ok(true);
                 }
             }

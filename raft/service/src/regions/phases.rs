@@ -1,6 +1,7 @@
 //! Takes regions through the phases by which they join and leave (`model::meta::RegionPhase`). The leader of the record
 //! group of all regions does so. A new leader checks everything again.
 
+use model::time::UnixMillis;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +20,7 @@ use tokio::time::{Instant, sleep};
 use super::backfill::LacksCopiesQuery;
 use super::leftovers::Leftovers;
 use super::replication::queries::FeedProgressQuery;
+use super::residency::ResidencyChanged;
 use super::successors::Successors;
 use crate::core_parts::Core;
 use crate::error::TryError;
@@ -69,6 +71,7 @@ impl Phases {
     pub(crate) async fn complete_phases(&self) {
         let mut rounds = Job::CompletePhases.rounds(&self.node);
         let (mut last_change, mut since, mut reported) = (None, Instant::now(), BTreeMap::new());
+        let mut unconfirmed = None;
         while rounds.next().await {
             let Ok(map) = self.node.read_meta(MetaState::load) else {
                 continue;
@@ -110,37 +113,44 @@ impl Phases {
                     );
                 }
             }
-            if let Err(error) = self.confirm_copies(&map).await {
+            // After a lease's time, each node that serves knows a change. Later changes do not delay its confirmation.
+            unconfirmed.take_if(|(changed, _)| {
+                map.records.copies_confirmed >= Some(*changed)
+                    || changed.0 == 0 && map.records.copies_changed.0 > 0
+            });
+            let (changed, seen) =
+                *unconfirmed.get_or_insert((map.records.copies_changed, Instant::now()));
+            if seen.elapsed() >= LOSS_TIMEOUT
+                && let Err(error) = self.confirm_copies(&map, changed).await
+            {
                 tracing::debug!(%error, "not all copies are confirmed yet");
             }
         }
     }
 
     /// Notes when the sessions from before a change of copies have theirs. A session that no other region knows was then never
-    /// acknowledged.
-    async fn confirm_copies(&self, map: &MetaState) -> Result<(), TryError> {
-        let changed = map.records.copies_changed;
-        // After a lease's time, each node that serves knows the change.
-        if !map.uses_leases
-            || map.records.copies_confirmed == Some(changed)
-            || self.node.clock.now() < changed.plus(LOSS_TIMEOUT)
-            || map
-                .regions
-                .keys()
-                .any(|region| map.is_lost(*region) || !map.is_settled(*region))
+    /// acknowledged, and a tenant's new regions may take over.
+    async fn confirm_copies(&self, map: &MetaState, changed: UnixMillis) -> Result<(), TryError> {
+        if !map.uses_leases && changed.0 == 0
+            || map.records.copies_confirmed >= Some(changed)
+            || !map.has_all_regions()
         {
             return Ok(());
         }
-        let shards = map
+        let founded = map
             .regions
             .iter()
-            .flat_map(|(region, record)| shard_groups(*region, record.shards));
+            .filter(|(region, _)| !map.is_founding(**region));
+        let shards = founded.flat_map(|(region, record)| shard_groups(*region, record.shards));
         let lacking = try_join_all(shards.map(|shard| {
             self.router
-                .query(shard, LacksCopiesQuery, deadline_in(STEP_TIMEOUT))
+                .query(shard, LacksCopiesQuery(changed), deadline_in(STEP_TIMEOUT))
         }))
         .await?;
-        if !lacking.contains(&true) {
+        if lacking.contains(&true) {
+            // A leader may have missed the change.
+            self.router.notify_all(&*self.node, &ResidencyChanged).await;
+        } else {
             self.until_caught_up(map).await?;
             self.node
                 .meta()?

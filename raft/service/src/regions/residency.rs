@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use crate::core_parts::Core;
 use crate::error::TryError;
-use crate::node::background::{Job, Turn};
+use crate::node::background::Job;
 use crate::node::local_node::LocalNode;
 use crate::node::view::View;
 use crate::regions::backfill::Backfill;
@@ -66,10 +66,11 @@ impl ResidencyEnforcer {
     /// Keeps the data of tenants in the regions that they may use, until the service is closed.
     pub(crate) async fn enforce_residency(&self) {
         let mut rounds = Job::EnforceResidency.rounds(&self.node);
-        while let Some(turn) = rounds.next_or(self.node.residency_changed.notified()).await {
-            if turn != Turn::Round {
-                self.replication.clear_tenant_replication();
-            }
+        while rounds
+            .next_or(self.node.residency_changed.notified())
+            .await
+            .is_some()
+        {
             if self.node.has_other_regions()
                 && let Err(error) = self.residency_round().await
             {
@@ -91,6 +92,8 @@ impl ResidencyEnforcer {
                 return end.and(self.backfill.drop_old_copies().await);
             };
             after = Some(last.id);
+            // The feed must not skip by older settings what this round sends again.
+            self.replication.clear_tenant_replication();
             let must_leave = |tenant: &&Tenant| {
                 let residency = &tenant.residency;
                 residency.may_have_data(self.node.region) && !residency.allows(self.node.region)

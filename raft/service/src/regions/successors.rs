@@ -1,5 +1,6 @@
 //! Knows which region has taken over from a lost one, and whether it has finished.
 
+use model::tenant::replication::successor;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +65,37 @@ impl Successors {
         Ok(groups)
     }
 
-    /// See [`interface::Sessions::successor`].
+    /// See [`interface::Sessions::successor`]. A region that the tenant has left may still take over, but gets no new sessions.
+    pub(crate) fn birth_successor(
+        &self,
+        region: RegionId,
+        tenant: TenantId,
+    ) -> Result<Option<RegionId>, TryError> {
+        let (found, map) = (
+            self.successor_of(region, tenant)?,
+            self.regions.meta_state(),
+        );
+        let Some(found) = found.filter(|found| *found != region) else {
+            return Ok(found);
+        };
+        Ok(
+            match self
+                .replication
+                .residency_of(tenant)?
+                .filter(|residency| !residency.allows(found))
+            {
+                Some(residency) => successor(
+                    region,
+                    &map.successor_regions(),
+                    &residency.confirmed(),
+                    |other| map.is_lost(other),
+                ),
+                None => Some(found),
+            },
+        )
+    }
+
+    /// The region that serves a tenant's sessions of `region`.
     pub(crate) fn successor_of(
         &self,
         region: RegionId,

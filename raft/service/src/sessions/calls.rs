@@ -54,7 +54,7 @@ impl Sessions for Service {
     }
 
     fn successor(&self, region: RegionId, tenant: TenantId) -> Option<RegionId> {
-        let successor = self.parts.core.successors.successor_of(region, tenant);
+        let successor = self.parts.core.successors.birth_successor(region, tenant);
         successor.unwrap_or(Some(region))
     }
 

@@ -106,9 +106,6 @@ pub(super) fn note_copies_changed(
     meta: &mut MetaState,
     tenant: TenantId,
 ) -> Result<(), StateError> {
-    if state.format() < Format::RECORD_GROUPS {
-        return Ok(());
-    }
     meta.records.copies_changed = meta.log_time;
     TenantHistory::change(state, tenant, |history| {
         history.copies_changed.0 = meta.log_time;

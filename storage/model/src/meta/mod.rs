@@ -298,7 +298,7 @@ impl MetaState {
             MetaCommand::UseMasterKey(key) => self.use_master_key(*key),
             MetaCommand::Region(command) => self.change_region(*command),
             MetaCommand::Records(command) => self.advance_records(state, command)?,
-            MetaCommand::ConfirmCopies(time) => Ok(self.records.confirm_copies(*time)),
+            MetaCommand::ConfirmCopies(time) => self.confirm_copies(state, *time)?,
             MetaCommand::AddOutages(month, new) => outages::add(state, *month, new)?,
             MetaCommand::Phase(command) => self.change_phase(state, command)?,
             MetaCommand::SetBackupSchedule(next) => next.store(state)?,

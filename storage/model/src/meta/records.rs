@@ -76,13 +76,6 @@ pub enum RecordCommand {
     Finish(RecordMove, BTreeMap<GroupId, u64>),
 }
 
-impl RecordGroups {
-    pub(super) fn confirm_copies(&mut self, time: UnixMillis) -> MetaOutcome {
-        self.copies_confirmed = self.copies_confirmed.max(Some(time));
-        MetaOutcome::Done
-    }
-}
-
 impl RecordPlace {
     /// The place of a tenant's records, if it is a record group.
     ///

@@ -102,7 +102,8 @@ impl ReplicationSettings {
 }
 
 /// The successor of `region` for a tenant: the next region by number, beginning again after the last, that the tenant
-/// may use and that `is_out` does not exclude. Every node computes the same one.
+/// may use and that `is_out` does not exclude. Regions that have all its copies come first. Every node computes the
+/// same one.
 #[must_use]
 pub fn successor(
     region: RegionId,
@@ -112,8 +113,11 @@ pub fn successor(
 ) -> Option<RegionId> {
     let after = regions.iter().filter(|it| **it > region);
     let before = regions.iter().filter(|it| **it < region);
-    let mut others = after.chain(before).copied();
-    others.find(|it| residency.allows(*it) && !is_out(*it))
+    let mut others = after.chain(before).copied().filter(|other| !is_out(*other));
+    others
+        .clone()
+        .find(|other| residency.has_all_copies(*other))
+        .or_else(|| others.find(|other| residency.allows(*other)))
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@
 use bincode::{Decode, Encode};
 
 use crate::id::RegionId;
+use crate::tagged::Added;
 
 /// Maximum number of regions to which a tenant can be pinned.
 const MAX_REGIONS: usize = 64;
@@ -17,8 +18,13 @@ const MAX_REGIONS: usize = 64;
 pub struct Residency {
     /// The ledger region. It also has all sessions if their number is limited. It never changes.
     pub ledger_region: RegionId,
+    /// After a change of `allowed`: the regions that had all copies before it. They keep them, and stay the successors,
+    /// until the present ones have theirs. Since format 15.
+    pub former: Added<Option<Vec<RegionId>>>,
     /// The regions that the tenant may use. If empty, all.
     pub allowed: Vec<RegionId>,
+    /// Counts the changes after which a region may lack copies, even if a later change undoes them. Since format 15.
+    pub generation: Added<u32>,
     /// The regions that may have data of the tenant, because it may use them or could use them before. If empty, all.
     pub data_regions: Vec<RegionId>,
 }
@@ -41,7 +47,9 @@ impl Residency {
         check(wanted, there)?;
         Ok(Self {
             ledger_region: wanted.first().copied().unwrap_or(first),
+            former: Added::default(),
             allowed: wanted.to_vec(),
+            generation: Added::default(),
             data_regions: wanted.to_vec(),
         })
     }
@@ -78,19 +86,45 @@ impl Residency {
         has(&self.allowed, region)
     }
 
+    /// Whether a region gets copies, if the tenant has any.
+    #[must_use]
+    pub fn gets_copies(&self, region: RegionId) -> bool {
+        self.allows(region) || self.has_all_copies(region)
+    }
+
+    /// Whether a region has got copies for long enough to take over.
+    #[must_use]
+    pub fn has_all_copies(&self, region: RegionId) -> bool {
+        has(self.former.as_ref().unwrap_or(&self.allowed), region)
+    }
+
+    /// The residency once the present regions have their copies.
+    #[must_use]
+    pub fn confirmed(&self) -> Self {
+        Self {
+            former: Added::default(),
+            ..self.clone()
+        }
+    }
+
     /// Whether a region may have data of the tenant.
     #[must_use]
     pub fn may_have_data(&self, region: RegionId) -> bool {
         has(&self.data_regions, region)
     }
 
-    /// A short hash of the regions that the tenant may use; 0 if it may use all.
+    /// A short hash of the regions that the tenant may use, and of their generation; 0 if it could always use all.
     #[must_use]
     pub fn fingerprint(&self) -> u32 {
-        if self.allowed.is_empty() {
+        if self.allowed.is_empty() && *self.generation == 0 {
             return 0;
         }
         let mut hasher = blake3::Hasher::new();
+        if *self.generation > 0 {
+            hasher
+                .update(&[u8::MAX])
+                .update(&self.generation.to_be_bytes());
+        }
         let allowed: std::collections::BTreeSet<RegionId> = self.allowed.iter().copied().collect();
         for region in allowed {
             hasher.update(&region.get().to_be_bytes());

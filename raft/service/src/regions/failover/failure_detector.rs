@@ -200,6 +200,10 @@ impl Failover {
             self.node.residency_changed.notify_one();
             self.node.keys_changed.notify_one();
         }
+        if before.records.copies_confirmed != map.records.copies_confirmed {
+            self.replication.clear_tenant_replication();
+            self.node.residency_changed.notify_one();
+        }
         for region in map.regions.keys() {
             let standing = map.region_state(*region);
             if before.is_lost(*region) != standing.lost.is_some() {

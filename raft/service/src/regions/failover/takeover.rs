@@ -239,6 +239,8 @@ impl Failover {
         self.proposer
             .propose_replication_step(group, ReplicationStep::Failover(Box::new(done)))
             .await?;
+        // A tenant may have left this region since it got the copies.
+        self.node.residency_changed.notify_one();
         let region = lost_region.region.get();
         tracing::info!(group = %group.id(), region, count, "the shard has taken over sessions of a lost region");
         Ok(())

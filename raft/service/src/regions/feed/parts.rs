@@ -416,7 +416,7 @@ impl Feed {
     ) -> Result<Option<FeedUpdate>, TryError> {
         let settings = self.replication.tenant_replication(key.tenant)?;
         Ok(match &settings.residency {
-            Some(it) if it.allows(to) => shard::feed_update(view, number, key, to)?,
+            Some(it) if it.gets_copies(to) => shard::feed_update(view, number, key, to)?,
             // The tenant may not use this region any more. If the region was lost while it had sessions, it still has
             // to learn which of their versions are on a lost branch.
             Some(it) if it.may_have_data(to) => shard::withheld_update(view, number, key)?,

@@ -18,7 +18,7 @@ use crate::routing::wire::{Reply, Request};
 use raft_api::shard::ShardGroup;
 
 impl Replication {
-    /// [`Self::region_has`] for the successor, and for the next one while a region joins or leaves.
+    /// [`Self::region_has`] for the successor, and for the next ones while regions change.
     pub(super) async fn successor_has(
         &self,
         group: &Arc<dyn ShardGroup>,
@@ -26,12 +26,8 @@ impl Replication {
         deadline: Instant,
     ) -> Result<bool, TryError> {
         let settings = self.tenant_replication(key.tenant)?;
-        for to in settings
-            .successor
-            .into_iter()
-            .chain(settings.next_successor)
-        {
-            if !self.region_has(to, group, key, deadline).await? {
+        for to in settings.successor.iter().chain(&settings.next_successors) {
+            if !self.region_has(*to, group, key, deadline).await? {
                 return Ok(false);
             }
         }

@@ -51,9 +51,9 @@ impl Replication {
             return Ok(());
         }
         let settings = self.tenant_replication(tenant)?;
-        let is_silent = settings.successor.is_none_or(|to| {
+        let is_silent = !settings.all_successors(|to| {
             let sent = self.ack_tracker(group.id(), to);
-            sent.silent.load(Ordering::Relaxed) || sent.held_back.may_lack(tenant)
+            !sent.silent.load(Ordering::Relaxed) && !sent.held_back.may_lack(tenant)
         });
         if settings.requires_successor() && is_silent {
             self.node.metrics.copies_degraded.increment(1);

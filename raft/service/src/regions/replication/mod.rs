@@ -58,14 +58,14 @@ pub(crate) struct TenantReplication {
     pub(crate) residency: Option<Residency>,
     /// The region that takes over the tenant's sessions if this region is lost.
     successor: Option<RegionId>,
-    /// The one that will, once a region has joined or left, if that is another one. Writes wait for both.
-    next_successor: Option<RegionId>,
+    /// Others that will, once a region has joined or left, or the tenant's new regions have their copies. Writes wait for all.
+    next_successors: BTreeSet<RegionId>,
 }
 
 impl TenantReplication {
-    /// Whether there is a successor, and it passes a test, as does the next one.
+    /// Whether there is a successor, and it passes a test, as do the next ones.
     fn all_successors(&self, test: impl Fn(RegionId) -> bool) -> bool {
-        self.successor.is_some_and(&test) && self.next_successor.is_none_or(test)
+        self.successor.is_some_and(&test) && self.next_successors.iter().copied().all(test)
     }
 }
 
@@ -157,9 +157,15 @@ impl Replication {
                 when_silent: tenant.replication.when_silent,
                 replication_kind: tenant.replication.replication_kind(),
                 successor: successor(&tenant.residency, RegionPhase::Leaving),
-                next_successor: successor(&tenant.residency, RegionPhase::Syncing).filter(|next| {
-                    Some(*next) != successor(&tenant.residency, RegionPhase::Leaving)
-                }),
+                next_successors: [&tenant.residency, &tenant.residency.confirmed()]
+                    .into_iter()
+                    .flat_map(|residency| {
+                        [RegionPhase::Leaving, RegionPhase::Syncing]
+                            .map(|phase| successor(residency, phase))
+                    })
+                    .filter(|next| *next != successor(&tenant.residency, RegionPhase::Leaving))
+                    .flatten()
+                    .collect(),
                 residency: Some(tenant.residency),
             });
         let settings = Arc::new(settings.unwrap_or_default());

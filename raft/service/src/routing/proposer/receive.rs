@@ -187,7 +187,7 @@ impl Proposer {
         let settings = self.replication.tenant_replication(tenant)?;
         let residency = settings.residency.as_ref();
         Ok(settings.mode != ReplicationMode::None
-            && residency.is_some_and(|it| it.allows(self.node.region)))
+            && residency.is_some_and(|it| it.gets_copies(self.node.region)))
     }
 
     /// The context for copies of a tenant's sessions. `None` if the tenant was erased or wants no copies here.

@@ -295,10 +295,20 @@ impl<'a> NameLookup<'a> {
     /// the binding's epoch or a later one. Or they know nothing of a [lost claim](Names::is_lost_claim).
     /// Without this, the name would stay unusable until that region returns.
     async fn has_ended_in_lost_region(&self, binding: &NameBinding) -> bool {
-        let (names, session) = (self.names, binding.session);
-        if !names.homes.is_home_lost(session) {
-            return false;
+        while self.names.homes.is_home_lost(binding.session) {
+            if let Some(has_ended) = Box::pin(self.ask_living_regions(binding)).await {
+                return has_ended;
+            }
+            if !pause_before_retry(&self.names.node, self.deadline).await {
+                break;
+            }
         }
+        false
+    }
+
+    /// One try of [`Self::has_ended_in_lost_region`]. `None` if only a region that has not answered can decide.
+    async fn ask_living_regions(&self, binding: &NameBinding) -> Option<bool> {
+        let (names, session) = (self.names, binding.session);
         let key = SessionKey::new(self.tenant, session);
         let groups = names
             .node
@@ -315,18 +325,20 @@ impl<'a> NameLookup<'a> {
                 .is_none_or(|own| own.birth_region() != session.birth_region());
         let until = self.deadline.min(Instant::now() + SEARCH_TIMEOUT);
         let query = |group| names.router.query(group, LocationQuery(key), until);
-        let (mut has_ended, mut is_unknown) = (false, !groups.is_empty());
+        let (mut has_ended, mut is_silent) = (false, false);
+        let mut is_lost = is_lost_claim && !groups.is_empty();
         for reply in join_all(groups.into_iter().map(query)).await {
-            is_unknown &= reply == Ok(Location::Unknown);
+            is_lost &= matches!(reply, Ok(Location::Unknown) | Err(_));
+            is_silent |= reply.is_err();
             match reply {
-                Ok(Location::Here(..)) => return false,
+                Ok(Location::Here(..)) => return Some(false),
                 Ok(Location::Deleted(version)) => {
                     has_ended |= version.is_none_or(|version| version.epoch >= binding.epoch);
                 }
                 _ => {}
             }
         }
-        has_ended || (is_unknown && is_lost_claim)
+        (!is_lost || !is_silent).then_some(has_ended || is_lost)
     }
 }
 

@@ -4,6 +4,7 @@
 //! Past months keep what they had.
 
 mod change;
+mod copies;
 mod plans;
 mod restore;
 
@@ -451,12 +452,8 @@ fn change_all(
     {
         changed = meta.move_records(state, tenant, &record.residency)?;
     }
-    if changed.is_ok()
-        && load(state, tenant)?.is_some_and(|old| {
-            old.replication != record.replication || old.residency != record.residency
-        })
-    {
-        history::note_copies_changed(state, meta, tenant)?;
+    if changed.is_ok() {
+        copies::note_change(state, meta, &mut record)?;
     }
     if changed.is_ok() && had_no_limit && record.limits(plans).live_sessions.is_some() {
         history::note_limited(state, tenant, meta.log_time)?;

@@ -23,6 +23,7 @@ pub(super) fn restore(
     }
     // A backup may be older than the removal of a region.
     let tenant = &mut tenant.clone();
+    tenant.residency = tenant.residency.confirmed();
     let mut left = tenant.residency.allowed.clone();
     left.retain(|region| !meta.is_gone(*region));
     if state.format() >= Format::RECORD_GROUPS

@@ -12,7 +12,9 @@
 //! | `locks.rs` | locks and their waiters across a move and a takeover |
 //! | `activity.rs` | the uses of sessions across a move and a takeover |
 //! | `names.rs` | sessions by name |
+//! | `claims.rs` | names that were claimed in a region that is lost |
 //! | `permits.rs` | requests release their run permits while they wait for other regions |
+//! | `pins.rs` | a region is lost while a tenant's regions change |
 //! | `reads.rs` | old pointers, damaged copies, regions that do not answer |
 //! | `refusals.rs` | what a node can tell a refused client: regions that are away, and why a key has ended |
 //! | `spending_caps.rs` | a spending cap holds over all regions |
@@ -28,6 +30,7 @@
 
 mod acknowledged;
 mod activity;
+mod claims;
 mod continuity;
 mod cut_off;
 mod expiry;
@@ -40,6 +43,7 @@ mod names;
 mod operator;
 mod outages;
 mod permits;
+mod pins;
 mod quorum;
 mod reads;
 mod records;
