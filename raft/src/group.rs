@@ -109,6 +109,7 @@ impl ShardGroup for ShardReplica {
             | Command::Undelete { .. }
             | Command::Restore(..)
             | Command::StoreActivity(_)
+            | Command::ExpandDelta(_)
             | Command::ReportCalls(_) => false,
             // A lock would prevent the deletion of its session.
             Command::Share(share) => share.lock == model::shard::LockUpdate::End,

@@ -141,6 +141,7 @@ impl Service {
                 self.parts.activity.hand_over_uses(),
                 self.parts.activity.key_uses.store_key_uses(),
                 self.parts.site_indexer.index_sites(),
+                sessions::old_deltas::expand_old_deltas(&self.parts.core.node),
                 self.parts.alerter.fire_alerts(),
                 self.parts.event_relay.relay_events(),
                 self.parts.shard_writer.drop_failed_chunks()

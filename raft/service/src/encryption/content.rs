@@ -269,6 +269,22 @@ fn open_delta(
         .ok_or(SealError::Damaged)?)
 }
 
+/// Seals the document of a delta as a whole body. That may be a little longer than a write would store inline.
+pub(crate) fn expand_delta(
+    key: &SealingKey,
+    of: SessionKey,
+    body: &Body,
+) -> Result<Blob, ContentError> {
+    let Body::Delta { base, delta } = body else {
+        return Err(ContentError::Missing("a delta"));
+    };
+    let owner = Owner::session(of.tenant, of.session);
+    let packed = pack::pack(open_delta(key, owner, base, delta)?, Coding::ZstdWithTables);
+    Ok(Blob(
+        Sealer::new(&key.0, SESSION_KEY_ID, owner).seal(Kind::Body, &packed),
+    ))
+}
+
 fn open_manifest(key: &SealingKey, owner: Owner, sealed: &Blob) -> Result<Manifest, ContentError> {
     let bytes = seal::open(&key.0, Kind::Manifest, SESSION_KEY_ID, owner, &sealed.0)?;
     let bytes = zeroize::Zeroizing::new(bytes);

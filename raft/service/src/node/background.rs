@@ -58,6 +58,8 @@ pub(crate) enum Job {
     DropFailedChunks,
     /// Gives sessions of earlier formats their site tables and index tokens.
     IndexSites,
+    /// Stores old deltas whole. Two rounds fall into [`model::shard::EXPANSION_LEAD`].
+    ExpandDeltas,
     /// Brings the uses of sessions to their leaders.
     HandOverUses,
     /// Brings the last uses of API keys to the directories.
@@ -109,6 +111,7 @@ impl Job {
             Self::CompletePhases | Self::DeliverConflicts => (1000, 1000, Runs::WithOtherRegions),
             Self::MaintainKeys => (100, 1000, Runs::Always),
             Self::RemoveUnusedBindings => (HOUR, 24 * HOUR, Runs::Always),
+            Self::ExpandDeltas => (10 * MINUTE, 5 * HOUR, Runs::Always),
             Self::FireAlerts => (1000, 1000, Runs::Always),
             Self::RelayEvents => (500, 500, Runs::Always),
             Self::HandOverUses | Self::StoreKeyUses => (10_000, 10_000, Runs::Always),

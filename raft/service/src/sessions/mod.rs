@@ -10,6 +10,7 @@
 //! | `writes.rs` | `Writes`: a client's write, sent to the leader's node and retried until it has an outcome |
 //! | `waits.rs`, `waiters.rs` | a request that waits for a lock or for health, and the leader's queues of these |
 //! | `older_leader.rs` | a write for a leader of an earlier release |
+//! | `old_deltas.rs` | stores deltas whole before their base outlives its version |
 //! | `reads/` | `Reads`: linearizable and local reads, older versions |
 //! | `list/` | `Lists`: lists over all shards; `SiteIndexer`: indexes the sites of sessions of earlier formats |
 //! | `watch/` | `Watches`: the changes of a session, in order |
@@ -25,6 +26,7 @@ pub(crate) mod documents;
 pub(crate) mod erase;
 pub(crate) mod list;
 pub(crate) mod names;
+pub(crate) mod old_deltas;
 mod older_leader;
 pub(crate) mod queue;
 pub(crate) mod reads;

@@ -23,6 +23,7 @@ fn login(storage: u8, token: u8) -> String {
 async fn save(region: &FakeRegion, session: SessionId, login: String) -> [u8; 32] {
     let mut request = write(region, session, WriteOp::Put(blob(&login)));
     request.policy.retention.revisions = Some(3);
+    request.policy.retention.revision_days = Some(30);
     region.write(1, request).await.unwrap();
     *document::create(&login.into()).unwrap().sections.checksum()
 }
@@ -109,5 +110,40 @@ async fn a_damaged_base_is_not_served_and_is_not_built_on() {
     assert_eq!(
         (load(&region, 2, session).await, bodies(&region, session)),
         (saved, [2, 1])
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_base_outlives_the_days_of_its_version() {
+    let region = region(3, 3);
+    let session = create_session(&region, &login(0, 0)).await;
+    let stored = || region.group(session).stored(NodeId(2)).0.into_values();
+    let base = stored().max_by_key(Bytes::len).unwrap();
+    let mut saved = [0; 32];
+    for token in 1..=5 {
+        saved = save(&region, session, login(0, token)).await;
+        region.clock.advance(Duration::from_hours(6 * 24 - 1));
+    }
+    assert_eq!(bodies(&region, session), [1, 4]);
+    tokio::time::timeout(Duration::from_mins(11), region.run_background())
+        .await
+        .unwrap_err();
+    assert!(stored().all(|value| value != base));
+    assert_eq!(
+        (load(&region, 2, session).await, bodies(&region, session)),
+        (saved, [4, 0])
+    );
+
+    let saved = save(&region, session, login(0, 6)).await;
+    assert_eq!(
+        (load(&region, 2, session).await, bodies(&region, session)),
+        (saved, [3, 1])
+    );
+    region.clock.advance(Duration::from_hours(30 * 24 - 1));
+    save(&region, session, login(0, 7)).await;
+    assert_eq!(
+        bodies(&region, session),
+        [3, 1],
+        "no delta builds on a base that may be replaced first"
     );
 }

@@ -167,8 +167,8 @@ pub use sweep::next_due;
 pub use tenant_counters::{DailyFigures, TenantCounters, daily_figures, live_sessions};
 pub use transfer::{SessionTransfer, backup_transfer, prepared_transfer, staged_sessions};
 pub use versions::{
-    BodyPlace, KEPT_DAYS, MAX_GOOD_VERSIONS, MAX_OLDER_VERSIONS, StoredVersion, Versions,
-    current_body, revisions, stored_versions,
+    BodyPlace, EXPANSION_LEAD, ExpandDelta, KEPT_DAYS, MAX_GOOD_VERSIONS, MAX_OLDER_VERSIONS,
+    StoredVersion, Versions, current_body, newest_delta, revisions, stored_versions,
 };
 pub use write::earlier_outcome;
 
@@ -368,6 +368,8 @@ pub enum Command {
     StoreActivity(Vec<ActivityUpdate>),
     /// A step for record groups. Since format 15.
     Records(Box<records::RecordStep>),
+    /// Replaces a delta by its whole body. Since format 15.
+    ExpandDelta(ExpandDelta),
 }
 
 /// The results of one log entry.
@@ -419,6 +421,7 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
             } => chunk::put(state, *tenant, *chunk, data, now)?,
             Command::Share(share) => share.apply(state, now, &mut applied.events)?,
             Command::StoreActivity(updates) => activity::store(state, updates)?,
+            Command::ExpandDelta(expand) => expand.apply(state, now)?,
             Command::Sweep => sweep::apply(state, now, false, &mut applied.events)?,
             Command::Activate { tenant, session } => {
                 activations::activate(state, SessionKey::new(*tenant, *session), now)?

@@ -16,6 +16,7 @@ impl Command {
             Self::Rename(rename) => rename.content.weight(),
             Self::Share(share) => share.weight(),
             Self::StoreActivity(updates) => updates.iter().map(ActivityUpdate::weight).sum(),
+            Self::ExpandDelta(expand) => expand.whole.as_ref().map_or(0, |(_, body)| body.0.len()),
             Self::PutChunk { data, .. } => data.0.len(),
             Self::Book(rows) => rows.len().saturating_mul(64),
             Self::DropBooked(rows) => rows.len().saturating_mul(24),

@@ -76,6 +76,7 @@ pub(crate) const fn is_idempotent(command: &Command) -> bool {
         | Command::Share(_)
         | Command::Delete { .. }
         | Command::StoreActivity(_)
+        | Command::ExpandDelta(_)
         | Command::Sweep => false,
     }
 }

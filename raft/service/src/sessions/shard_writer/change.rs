@@ -71,7 +71,8 @@ impl ShardWriter {
             sharing,
             delta_base,
         } = pipelined;
-        let delta_base = delta_base.filter(|_| job.keeps_versions());
+        let delta_base = delta_base
+            .filter(|_| matches!(&record, Some(Record::Live(live)) if job.may_keep_base(live)));
         if !matches!(&record, Some(Record::Live(live)) if job.fits_lock(live.sharing(), now)) {
             return Ok(None);
         }
@@ -221,7 +222,7 @@ impl ShardWriter {
         let mut sites = SiteWrite::new(job, sharing, version, expiry.is_expired, now);
         sites.check_base(live);
         let stored = job
-            .keeps_versions()
+            .may_keep_base(live)
             .then(|| (view.clone(), live.body_place(session_key)));
         let work = move || -> Result<Change, TryError> {
             let mut merged = merge.change(&plain.sections, expiry);

@@ -110,9 +110,10 @@ impl WriteJob<'_> {
         self.request.options.skip_unchanged
     }
 
-    /// Whether the tenant keeps older versions. If not, no base of a delta may keep what a save has removed.
-    fn keeps_versions(&self) -> bool {
+    /// Whether a base may keep what this save replaces: the tenant keeps older versions, and the base's days are not ending.
+    fn may_keep_base(&self, live: &shard::Live) -> bool {
         self.request.policy.retention.revisions_kept() > 0
+            && !live.must_expand(self.request.not_after)
     }
 
     /// Whether this is a save by name that no version permits (`If-None-Match: *`). An expired session gives way to it.

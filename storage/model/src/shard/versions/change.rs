@@ -154,6 +154,13 @@ pub(in crate::shard) fn archive_current(
     }
     let mut edit = Edit::open(state, key, live)?;
     let versions = live.versions.get_or_insert_default();
+    if base.or(versions.base).is_some() {
+        versions.bases_until = versions
+            .bases_until
+            .into_iter()
+            .chain(retention.revision_end(now))
+            .min();
+    }
     edit.older.push(Listed {
         version: live.version,
         slot: Some(versions.slot),

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `read.rs` | bodies and lists, for readers |
 //! | `change.rs` | what commands do to the versions |
+//! | `deltas.rs` | ends deltas before their base outlives its version |
 //! | `keep.rs` | which versions stay |
 //! | `list.rs` | the list in the record, and its two rows |
 //!
@@ -18,6 +19,7 @@
 //! - V-3: Slots have a meaning only in the view from which the record was read. They never leave the shard.
 
 mod change;
+mod deltas;
 mod keep;
 mod list;
 mod read;
@@ -26,6 +28,7 @@ pub(super) use change::{
     Released, archive_current, drop_surplus, install, note_good_versions, put_body, release_body,
     remove_expired, remove_older, trim_one,
 };
+pub use deltas::{EXPANSION_LEAD, ExpandDelta, newest_delta};
 pub use keep::{KEPT_DAYS, MAX_GOOD_VERSIONS, MAX_OLDER_VERSIONS};
 pub(super) use list::WHOLE_LIST;
 #[cfg(test)]
@@ -53,9 +56,11 @@ pub struct Versions {
     due: Option<UnixMillis>,
     /// The time in the list's `Retained` row.
     retained: Option<UnixMillis>,
+    /// When the days of the oldest base end. Unlike slots, it travels with the session.
+    bases_until: Option<UnixMillis>,
 }
 
-tagged_fields!(Versions {} optional { 1: note, 2: slot, 3: older, 4: due, 5: retained, 6: base });
+tagged_fields!(Versions {} optional { 1: note, 2: slot, 3: older, 4: due, 5: retained, 6: base, 7: bases_until });
 
 impl Versions {
     /// The slots that the current version needs.
@@ -72,6 +77,7 @@ static UNLISTED: Versions = Versions {
     older: None,
     due: None,
     retained: None,
+    bases_until: None,
 };
 
 /// The encoded size of [`Versions`] without its blobs, in bytes.

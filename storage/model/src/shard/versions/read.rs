@@ -50,7 +50,7 @@ impl BodyPlace {
         Ok(body)
     }
 
-    fn as_stored(self, state: &impl StateRead) -> Result<Option<Body>, StateError> {
+    pub(super) fn as_stored(self, state: &impl StateRead) -> Result<Option<Body>, StateError> {
         Ok(state
             .get(&self.0)?
             .as_ref()
@@ -80,7 +80,7 @@ impl Live {
 impl Record {
     /// The record of the stored content: of a session that lives here, of a deleted one that can be restored, or of a
     /// copy.
-    pub(in crate::shard) fn content_mut(&mut self) -> Option<&mut Live> {
+    pub fn content_mut(&mut self) -> Option<&mut Live> {
         match self {
             Self::Live(live) => Some(live),
             Self::Tombstone(tombstone) => tombstone.restorable.as_deref_mut(),

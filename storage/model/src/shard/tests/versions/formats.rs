@@ -304,3 +304,56 @@ fn histories_of_one_day_give_the_same_answers_in_formats_14_and_15() {
 fn histories_of_weeks_differ_only_in_good_and_daily_versions() {
     compare_histories(true);
 }
+
+#[test]
+fn an_expansion_changes_no_other_version() {
+    let bodies = |shard: &Shard, id| -> Vec<Body> {
+        older(shard, id)
+            .into_iter()
+            .map(|(row, _)| row.2)
+            .chain(current(shard, id).1)
+            .collect()
+    };
+    let mut expanded = 0;
+    for seed in 0..SEEDS {
+        let mut world = World::new(true);
+        for shard in &mut world.shards {
+            shard.format = Format::VERSION_LISTS;
+        }
+        for step in 0..STEPS {
+            let dice = *blake3::hash(&codec::encode(&(seed, step))).as_bytes();
+            world.step(&dice);
+            let (shard, id) = (
+                &mut world.shards[usize::from(dice[30] % 2)],
+                ids()[usize::from(dice[31] % 2)],
+            );
+            let (key, mut record, mut wanted) = (
+                SessionKey::new(TENANT, id),
+                shard.record(id),
+                bodies(shard, id),
+            );
+            let Some(live) = record.as_mut().and_then(Record::content_mut) else {
+                continue;
+            };
+            let Some((version, _)) = newest_delta(&shard.state, key, live).expect("reads") else {
+                continue;
+            };
+            let newest = wanted
+                .iter_mut()
+                .rfind(|body| matches!(body, Body::Delta { .. }))
+                .expect("a delta");
+            let Body::Delta { delta, .. } = newest.clone() else {
+                unreachable!("it was found as one")
+            };
+            shard.apply(Command::ExpandDelta(ExpandDelta {
+                key,
+                whole: Some((version, delta.clone())),
+            }));
+            if live.must_expand(shard.now) {
+                (*newest, expanded) = (Body::Inline(delta), expanded + 1);
+            }
+            assert_eq!(bodies(shard, id), wanted, "seed {seed}");
+        }
+    }
+    assert!(expanded > 30, "{expanded}");
+}
