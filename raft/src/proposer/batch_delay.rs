@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The longest delay. Clients would notice a longer one.
+/// The longest delay. Clients would notice a longer one, and 20 ms give no more writes a second.
 const MAX_DELAY: Duration = Duration::from_millis(6);
 /// The last entry must have answered at least this many commands for the next one to wait.
 const MIN_ANSWERED: usize = 4;

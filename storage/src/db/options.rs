@@ -6,6 +6,8 @@
 //! - RocksDB's write-ahead log is off, because the Raft log replays what a crash undoes.
 //! - Values from [`MIN_BLOB_BYTES`] are stored in blob files, so compactions do not copy them with the keys. They are
 //!   not compressed there: session bodies are encrypted and do not shrink.
+//! - Checksums do without SSE 4.2, which would save 6 % of a write of 64 KiB: RocksDB chooses when it is compiled, and some
+//!   virtual processors lack it.
 
 use std::path::Path;
 use std::sync::{Arc, Weak};

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-/// The largest share, in bytes. It bounds how long a commit waits while a cache evicts or a buffer is written.
+/// The largest share, in bytes. It bounds how long a commit waits while a cache evicts or a buffer is written. A buffer
+/// of 6 MiB is no faster.
 const MAX_SHARE_BYTES: usize = 2 * 1024 * 1024;
 /// The most that the tablets of a process can use: those of 64 shards, the directory and the meta group.
 pub(super) const MAX_USABLE_BYTES: usize = 66 * MAX_SHARE_BYTES;

@@ -4,6 +4,7 @@
 //! Each shard counts its sessions with copies, and the copies that it has (`model::shard::ReplicationCounts`). So its
 //! records are read only if something has to change.
 
+use model::meta::MetaState;
 use model::meta::history;
 use model::time::UnixMillis;
 use std::sync::Arc;
@@ -119,7 +120,8 @@ impl Backfill {
         };
         let regions = tenant.residency.fingerprint();
         // The tenant's regions have changed since its sessions were sent, so they are sent again.
-        let again = has.without_lease + has.with_lease > 0 && has.sent_to != regions;
+        let again = (has.without_lease + has.with_lease > 0 || tenant.residency.former.is_some())
+            && has.sent_to != regions;
         let stays =
             wanted != ReplicationKind::None && tenant.residency.gets_copies(self.node.region);
         if !stays && has.replicas > 0 {
@@ -152,6 +154,8 @@ impl Backfill {
         }
         let lacks = |record: &Record| match record {
             Record::Live(live) => again || live.replication_kind() != wanted,
+            // A region that is allowed again may still have a copy.
+            Record::Tombstone(ended) => again && ended.change.is_some(),
             _ => false,
         };
         let back = |sessions| ReplicationStep::SetReplication {
@@ -272,8 +276,8 @@ impl Backfill {
     }
 }
 
-/// Whether a shard has sessions that it has not sent to their tenant's regions. Tenants that have changed after this time
-/// do not count. Since format 15.
+/// Whether a shard has sessions that it has not sent to their tenant's regions. Only unconfirmed changes up to this time
+/// count. Since format 15.
 #[derive(Encode, Decode)]
 pub(crate) struct LacksCopiesQuery(pub(crate) UnixMillis);
 
@@ -284,11 +288,14 @@ impl GroupQuery for LacksCopiesQuery {
 
     async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<bool, TryError> {
         node.meta()?.barrier(time_left(at.deadline)?).await?;
+        let confirmed = node.read_meta(MetaState::load)?.records.copies_confirmed;
         for tenant in node.read_meta(tenants::all)? {
             let kind = tenant.replication.replication_kind();
             if tenant.erased.is_none()
                 && kind != ReplicationKind::None
-                && node.read_meta(|view| history::copies_changed(view, tenant.id))? <= self.0
+                && let changed = node.read_meta(|view| history::copies_changed(view, tenant.id))?
+                && confirmed < Some(changed)
+                && changed <= self.0
             {
                 let (has, live) = (
                     ReplicationCounts::load(&at.view, tenant.id)?,

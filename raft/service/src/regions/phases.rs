@@ -35,6 +35,8 @@ use crate::routing::router::query::{GroupQuery, Queried};
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 /// A region has caught up if it gets within this time what another one has now.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+/// A change of copies that is not confirmed after this time is logged.
+const CONFIRMATION_WARNING: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Completes the phases of regions.
@@ -71,7 +73,7 @@ impl Phases {
     pub(crate) async fn complete_phases(&self) {
         let mut rounds = Job::CompletePhases.rounds(&self.node);
         let (mut last_change, mut since, mut reported) = (None, Instant::now(), BTreeMap::new());
-        let mut unconfirmed = None;
+        let (mut unconfirmed, mut warned) = (None, None);
         while rounds.next().await {
             let Ok(map) = self.node.read_meta(MetaState::load) else {
                 continue;
@@ -122,8 +124,10 @@ impl Phases {
                 *unconfirmed.get_or_insert((map.records.copies_changed, Instant::now()));
             if seen.elapsed() >= LOSS_TIMEOUT
                 && let Err(error) = self.confirm_copies(&map, changed).await
+                && seen.elapsed() >= CONFIRMATION_WARNING
+                && warned.replace(changed) != Some(changed)
             {
-                tracing::debug!(%error, "not all copies are confirmed yet");
+                tracing::warn!(%error, "a region lacks copies, so tenants keep theirs in the regions that they have left");
             }
         }
     }
@@ -150,13 +154,13 @@ impl Phases {
         if lacking.contains(&true) {
             // A leader may have missed the change.
             self.router.notify_all(&*self.node, &ResidencyChanged).await;
-        } else {
-            self.until_caught_up(map).await?;
-            self.node
-                .meta()?
-                .change(MetaCommand::ConfirmCopies(changed))
-                .await?;
+            return Err(TryError::Busy);
         }
+        self.until_caught_up(map).await?;
+        self.node
+            .meta()?
+            .change(MetaCommand::ConfirmCopies(changed))
+            .await?;
         Ok(())
     }
 

@@ -296,6 +296,12 @@ impl MetaState {
                 None
             } else if losses.any(|lost| !lost.lost_before.contains(&region)) {
                 Some("it may have taken over from another region that is lost")
+            } else if !self.is_lost(region)
+                && tenants::all(state)?.iter().any(|tenant| {
+                    tenant.residency.former.is_some() && tenant.residency.has_all_copies(region)
+                })
+            {
+                Some("it has copies that a tenant's new regions still lack")
             } else {
                 let moves = RecordMove::page(state, TenantId(0), 1)?;
                 moves.first().map(|_| "a tenant's records are moving")

@@ -113,24 +113,26 @@ impl Residency {
         has(&self.data_regions, region)
     }
 
-    /// A short hash of the regions that the tenant may use, and of their generation; 0 if it could always use all.
+    /// The generation. Before the first one, a short hash of the regions that the tenant may use; 0 if it may use all.
     #[must_use]
     pub fn fingerprint(&self) -> u32 {
-        if self.allowed.is_empty() && *self.generation == 0 {
-            return 0;
+        if self.allowed.is_empty() || *self.generation > 0 {
+            return *self.generation;
         }
         let mut hasher = blake3::Hasher::new();
-        if *self.generation > 0 {
-            hasher
-                .update(&[u8::MAX])
-                .update(&self.generation.to_be_bytes());
-        }
         let allowed: std::collections::BTreeSet<RegionId> = self.allowed.iter().copied().collect();
         for region in allowed {
             hasher.update(&region.get().to_be_bytes());
         }
         let [a, b, c, d, ..] = *hasher.finalize().as_bytes();
         u32::from_be_bytes([a, b, c, d]).max(1)
+    }
+
+    /// Whether a [fingerprint](Self::fingerprint) is that of a later generation. A hash is hardly ever so near.
+    #[must_use]
+    pub fn is_before(&self, fingerprint: u32) -> bool {
+        fingerprint != self.fingerprint()
+            && (1..1024).contains(&fingerprint.saturating_sub(*self.generation))
     }
 
     /// Whether the tenant is pinned to regions.

@@ -106,6 +106,7 @@ impl Feed {
     /// Sends the changes of all shards that this node leads, until the service is closed.
     pub(crate) async fn send_changes(&self) {
         let mut open = BTreeSet::new();
+        let mut led_ids = BTreeSet::new();
         let mut streams: FuturesUnordered<Pin<Box<dyn Future<Output = StreamId> + Send + '_>>> =
             FuturesUnordered::new();
         let mut rounds = Job::SendChanges.rounds(&self.node);
@@ -114,8 +115,14 @@ impl Feed {
                 open.remove(&ended);
                 continue;
             }
-            self.replication
-                .end_unled(&self.node.led_shards().unwrap_or_default());
+            let led = self.node.led_shards().unwrap_or_default();
+            self.replication.end_unled(&led);
+            let before =
+                std::mem::replace(&mut led_ids, led.iter().map(|group| group.id()).collect());
+            if !led_ids.is_subset(&before) {
+                // The last leader may not have finished a change of a tenant's regions.
+                self.node.residency_changed.notify_one();
+            }
             for (group, to) in self.wanted_streams().unwrap_or_default() {
                 if open.insert((group.id(), to)) {
                     streams.push(Box::pin(self.run_stream(group, to)));

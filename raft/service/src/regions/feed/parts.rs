@@ -417,6 +417,10 @@ impl Feed {
         let settings = self.replication.tenant_replication(key.tenant)?;
         Ok(match &settings.residency {
             Some(it) if it.gets_copies(to) => shard::feed_update(view, number, key, to)?,
+            // An earlier leader knew newer settings, which may allow this region.
+            Some(it) if it.is_before(shard::ReplicationCounts::load(view, key.tenant)?.sent_to) => {
+                return Err(TryError::NotReady(NotReadyReason::Stale));
+            }
             // The tenant may not use this region any more. If the region was lost while it had sessions, it still has
             // to learn which of their versions are on a lost branch.
             Some(it) if it.may_have_data(to) => shard::withheld_update(view, number, key)?,

@@ -140,6 +140,8 @@ impl Replication {
         {
             return Ok(Arc::clone(settings));
         }
+        // Locked first, so that nothing older enters the cache after it was cleared.
+        let mut cache = self.settings.write();
         let record = self.node.tenant(tenant)?;
         let regions = self.node.links()?.directory.regions();
         let regions: Vec<RegionId> = regions.into_iter().map(|(region, _)| region).collect();
@@ -169,11 +171,12 @@ impl Replication {
                 residency: Some(tenant.residency),
             });
         let settings = Arc::new(settings.unwrap_or_default());
+        cache.insert(tenant, (Instant::now(), Arc::clone(&settings)));
+        drop(cache);
         if !settings.requires_successor() {
             self.last_acknowledged.drop_tenant(tenant);
         }
-        let mut cache = self.settings.write();
-        cache.insert(tenant, (Instant::now(), Arc::clone(&settings)));
+
         Ok(settings)
     }
 

@@ -296,6 +296,7 @@ impl<'a> NameLookup<'a> {
     /// Without this, the name would stay unusable until that region returns.
     async fn has_ended_in_lost_region(&self, binding: &NameBinding) -> bool {
         while self.names.homes.is_home_lost(binding.session) {
+            let _released = Released::new(self.permit);
             if let Some(has_ended) = Box::pin(self.ask_living_regions(binding)).await {
                 return has_ended;
             }

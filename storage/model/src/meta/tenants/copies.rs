@@ -24,8 +24,12 @@ pub(super) fn note_change(
         && (!keeps_copies || old.residency != new.residency)
     {
         new.residency.generation.0 = old.residency.generation.saturating_add(1);
-        new.residency.former.0 =
-            keeps_copies.then(|| old.residency.former.0.unwrap_or(old.residency.allowed));
+        let complete = meta
+            .regions
+            .keys()
+            .copied()
+            .filter(|region| old.residency.has_all_copies(*region));
+        new.residency.former.0 = keeps_copies.then(|| complete.collect());
     }
     history::note_copies_changed(state, meta, new.id)
 }

@@ -5,6 +5,7 @@ use bincode::{Decode, Encode};
 use super::FeedUpdate;
 use crate::calendar::Day;
 use crate::codec;
+use crate::format::Format;
 use crate::id::{RegionId, SessionKey, TenantId};
 use crate::shard::record::{Live, Record};
 use crate::shard::transfer::replica_transfer;
@@ -175,7 +176,14 @@ pub(super) fn set_replication(
 ) -> Result<u32, StateError> {
     let mut changed: u32 = 0;
     for key in sessions {
-        if let Some(Record::Live(mut live)) = Record::load(state, key.tenant, key.session)?
+        let mut record = Record::load(state, key.tenant, key.session)?;
+        let resends_deletions = again && state.format() >= Format::RECORD_GROUPS;
+        if let Some(Record::Tombstone(mut ended)) =
+            record.take_if(|record| resends_deletions && matches!(record, Record::Tombstone(_)))
+        {
+            ended.change = refresh_position(state, *key, ended.change)?;
+            Record::Tombstone(ended).put(state, *key);
+        } else if let Some(Record::Live(mut live)) = record
             && (again || live.replication_kind() != wanted)
         {
             let before = live.feed_position;

@@ -55,6 +55,7 @@ pub(super) fn take_lost_content(
     let epoch = epoch.saturating_add(1);
     live.take_table_of(other, epoch);
     live.set_note(other.note());
+    live.take_base_of(other);
     versions::note_good_versions(state, key, &mut live)?;
     alerts::enter(state, key, &mut live, now);
     let live = Live {

@@ -416,3 +416,40 @@ fn a_staged_session_that_another_region_took_over_is_not_activated() {
     world.settle();
     world.check(session);
 }
+
+#[test]
+fn a_chosen_delta_is_expanded_when_its_base_ends() {
+    let (mut world, session, there) = with_a_conflict();
+    let (mut lost, mut policy) = (shard(), policy());
+    policy.retention.revision_days = Some(1);
+    lost.create(session, content("base"));
+    let body = Body::Delta {
+        base: DeltaBase::Current,
+        delta: Blob::default(),
+    };
+    let save = lost.save_command(
+        session,
+        Content {
+            body,
+            ..content("")
+        },
+        policy,
+        None,
+    );
+    lost.apply(save);
+    let state = &mut world.shards[1].state;
+    let mut conflict = Conflict::load(state, SessionKey::new(TENANT, session), there)
+        .expect("reads")
+        .expect("it is there");
+    conflict.content.as_mut().expect("no deletion").0.versions = lost.live(session).versions;
+    state.put(
+        Key::Conflict(TENANT, session, there),
+        codec::encode(&conflict),
+    );
+    assert_done(&world.failover(1, choose(session, there)), 1);
+    assert!(
+        world.shards[1]
+            .live(session)
+            .must_expand(lost.now.plus(PURGE_AFTER))
+    );
+}

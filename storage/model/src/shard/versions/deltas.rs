@@ -29,6 +29,14 @@ pub struct ExpandDelta {
 }
 
 impl Live {
+    /// Notes the end of the base that comes with the body of another record.
+    pub(in crate::shard) fn take_base_of(&mut self, other: &Self) {
+        let end = other.versions().bases_until;
+        self.edit_versions(|versions| {
+            versions.bases_until = versions.bases_until.into_iter().chain(end).min()
+        });
+    }
+
     /// Whether its deltas are to be expanded at this time.
     #[must_use]
     pub fn must_expand(&self, at: UnixMillis) -> bool {

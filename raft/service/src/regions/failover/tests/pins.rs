@@ -1,5 +1,6 @@
 //! A tenant with copies gets other regions.
 
+use model::shard::ReplicationCounts;
 use model::state::Key;
 
 use super::*;
@@ -84,4 +85,62 @@ async fn copies_that_were_off_for_a_moment_are_sent_again() {
         .unwrap();
     users.regions.start(EU).await;
     users.until_bodies(US, SESSIONS).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_region_that_is_allowed_again_hears_of_earlier_deletions() {
+    let (users, sessions) = Clients::new(STRICT, &[EU, AP]).await;
+    users.delete(EU, sessions[0]).await;
+    users.set(TenantChange::Regions(vec![])).await;
+    let key = Key::Session(users.tenant, sessions[0]);
+    until("us has the tombstone", async || {
+        users
+            .regions
+            .stored(US)
+            .iter()
+            .any(|state| state.0.contains_key(&key))
+            .then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_with_older_settings_skips_nothing_that_was_sent_again() {
+    let (users, sessions) = Clients::new(GEO_MANUAL, &[EU, AP]).await;
+    until_passed(Duration::from_secs(20)).await;
+    // What a leader leaves that knows the next change already.
+    users.regions.damage(EU, |state| {
+        let counts = ReplicationCounts {
+            sent_to: 1,
+            ..ReplicationCounts::load(state, users.tenant).unwrap()
+        };
+        state.0.insert(
+            Key::ReplicationCounts(users.tenant),
+            model::codec::encode(&counts),
+        );
+    });
+    for session in sessions {
+        users.write(EU, session, 2).await.unwrap();
+    }
+    until_passed(Duration::from_secs(2)).await;
+    users.set(TenantChange::Regions(vec![EU, US])).await;
+    users.until_bodies(US, SESSIONS).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_present_regions_become_former_ones_and_none_of_them_is_removed_yet() {
+    let (users, _) = Clients::new(STRICT, &[]).await;
+    users.set(TenantChange::Regions(vec![EU, US])).await;
+    let service = users.regions.service(EU);
+    let node = &service.parts.core.node;
+    let residency = node.tenant(users.tenant).unwrap().unwrap().residency;
+    assert!(residency.gets_copies(AP) && !residency.gets_copies(RegionId::new(9).unwrap()));
+    let mut map = node.read_meta(model::meta::MetaState::load).unwrap();
+    map.replicas.clear();
+    assert!(
+        node.read_meta(|view| map.keeps_region(view, AP))
+            .unwrap()
+            .unwrap()
+            .contains("copies")
+    );
 }

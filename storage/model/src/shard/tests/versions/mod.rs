@@ -20,7 +20,7 @@ fn noted(text: &'static str) -> Content {
 
 impl Shard {
     /// An update of the current version. With `good`, it also names the good versions.
-    fn save_command(
+    pub(super) fn save_command(
         &mut self,
         session: SessionId,
         content: Content,
