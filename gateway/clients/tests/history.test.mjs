@@ -86,3 +86,20 @@ test('the command line lists versions and changes, and goes back', async () => {
   assert.match(await session(`rollback list --to 1.1 --site ${SITE}`), /shop.example is now as in 1.1/);
   assert.match(await session('history list'), /1\.3 .* shop.example .* current,rollback to 1\.1\n +1\.2 /);
 });
+
+test('changes explains the etag of an earlier session of the name', async () => {
+  const { etag } = await psp.save('again', storage({ cart: 'tea' }));
+  await psp.delete('again');
+  await psp.save('again', storage({ cart: 'milk' }));
+  const message = /etag.* another session/;
+  await assert.rejects(psp.changes('again', etag), { name: 'SessionNotFoundError', message });
+  await assert.rejects(psp.changes('again', '1.1', { since: etag }), { code: 'revision_not_found', message });
+  await assert.rejects(psp.changes('free', '1.1'), /save it first/);
+});
+
+test('a save of the result of get suggests its state', async () => {
+  await psp.save('original', storage({ cart: 'tea' }));
+  const loaded = await psp.get('original');
+  await assert.rejects(psp.save('copy', loaded), /`\.state`/);
+  await psp.save('copy', loaded.state);
+});

@@ -129,7 +129,9 @@ export function members(text: string): Record<string, unknown> {
 
 /** The error for an answer that is no success. */
 export function refusal(
-  request: { method: string; name?: string; id?: string; path?: string; route?: string },
+  request: {
+    method: string; name?: string; id?: string; path?: string; route?: string; advice?: Record<string, string>;
+  },
   response: Response,
   text: string,
 ): PSPError {
@@ -157,6 +159,7 @@ export function refusal(
     advice = (SESSION_ID.test(name) ? byId : '') + NOT_KEPT;
   }
   if (code === 'name_taken' && request.route === '/undelete') advice = 'To do so, run these commands in order.';
+  advice = request.advice?.[code] ?? advice;
   const held = typeof holder === 'string' && `held by ${JSON.stringify(holder)} until ${String(expires)}`;
   const facts = [`${status} ${code}`, path, details, held].filter((fact) => typeof fact === 'string').join(', ');
   const requestId = response.headers.get('x-request-id') ?? undefined;

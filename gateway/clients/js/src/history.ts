@@ -7,6 +7,8 @@ import type { Answer, Request } from './transport.js';
 
 /** A version, or an entity tag with the id of its session. */
 export const VERSION = /^(?:W\/)?"?(\d+\.\d+)[-\w]*(?:@([-\da-f]+))?"?$/;
+const OTHER_SESSION = 'The etag may be of another session: a name that is deleted and saved again is a new session. ' +
+  'Choose a version from `history`.';
 
 /** The body of an answer. One without this list or object is not from PSP Edge. */
 export function bodyWith<Body>(answer: Answer, member: keyof Body & string): Body {
@@ -27,7 +29,10 @@ export function changesRequest(name: string, version: unknown, options: { since?
   const [, bare, id] = VERSION.exec(typeof version === 'string' ? version : '') ?? [];
   if (bare === undefined) throw invalid('The second argument of `changes` must be a version, as "1.7", or an etag.');
   const query = options.since === undefined ? undefined : { since: options.since };
-  return { method: 'GET', name, id, route: `/revisions/${bare}/changes`, query };
+  const advice: Record<string, string> = {};
+  if (id) advice.session_not_found = OTHER_SESSION;
+  if (options.since?.includes('@')) advice.revision_not_found = OTHER_SESSION;
+  return { method: 'GET', name, id, route: `/revisions/${bare}/changes`, query, advice };
 }
 
 export function rollbackRequest(name: string, to: unknown, options: RollbackOptions): Request {

@@ -37,6 +37,9 @@ export function encode(data: unknown): string | Uint8Array {
   if (!Array.isArray(data) && !isPlain(data)) {
     throw invalid('With `format`, pass text, bytes, a list of cookies or a plain object. Did you forget `await`?');
   }
+  if (isPlain(data) && Object.keys(data).sort().join() === 'etag,state,warnings') {
+    throw invalid('This is the result of `get` or `restore`: pass its `.state` to `save`.');
+  }
   try {
     return JSON.stringify(data);
   } catch {

@@ -39,6 +39,8 @@ export interface Request {
   path?: string;
   /** Any other route below the session. A write to it is sent like a save. */
   route?: string;
+  /** Replaces the usual advice for these error codes. */
+  advice?: Record<string, string>;
   /** A key that stays the same over several calls of `send`. */
   idempotencyKey?: string;
   /** Only for a load in Playwright's form, in which the cache can read when the cookies expire. */

@@ -241,3 +241,22 @@ def test_an_async_jar_makes_a_login_and_loses_no_cookie_during_a_save(name: str,
             return count
 
     assert str(asyncio.run(work())) == values_of(name)["sid"]
+
+
+def test_changes_explains_the_etag_of_an_earlier_session_of_the_name(psp: PSP, name: str) -> None:
+    etag = psp.save(name, "sid=1", url="https://shop.test").etag
+    psp.delete(name)
+    psp.save(name, "sid=2", url="https://shop.test")
+    with pytest.raises(SessionNotFoundError, match=r"etag.* another session"):
+        psp.changes(name, etag)
+    with pytest.raises(PSPError, match=r"etag.* another session"):
+        psp.changes(name, "1.1", since=etag)
+    with pytest.raises(SessionNotFoundError, match="save it first"):
+        psp.changes("never-saved", "1.1")
+
+
+def test_a_save_of_the_result_of_get_suggests_its_state(psp: PSP, name: str) -> None:
+    psp.save(name, "sid=1", url="https://shop.test")
+    with pytest.raises(PSPError, match=r"`\.state`"):
+        psp.save(name, psp.get(name))
+    psp.save(name, psp.get(name).state)

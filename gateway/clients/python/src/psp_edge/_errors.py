@@ -127,7 +127,9 @@ class Answer:
         message = f"{self.node} answered with status {self.status}, but not as PSP Edge does. {advice}"
         return PSPError(message, code="unexpected_answer", status=self.status, retry_after=self.retry_after())
 
-    def refusal(self, name: str, *, is_save_by_name: bool, is_sharing: bool, is_undeletion: bool) -> PSPError:
+    def refusal(
+        self, name: str, *, is_save_by_name: bool, is_sharing: bool, is_undeletion: bool, advice_by_code: dict[str, str]
+    ) -> PSPError:
         """The error for an answer that is no success."""
         if is_sharing and self.status in (404, 405, 501) and "psp-sharing" not in self.headers:
             return PSPError(
@@ -161,7 +163,7 @@ class Answer:
         facts = ", ".join(fact for fact in known if isinstance(fact, str))
         subject = name and f'Session "{name}": '
         return kind(
-            f"{subject}{error.removesuffix('.')} ({facts}). {advice}",
+            f"{subject}{error.removesuffix('.')} ({facts}). {advice_by_code.get(code, advice)}",
             code=code,
             status=self.status,
             request_id=self.headers.get("x-request-id"),

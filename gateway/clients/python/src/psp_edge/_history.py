@@ -14,6 +14,10 @@ from ._sharing.options import hosts_in
 
 VERSION = re.compile(r'(?:W/)?"?(\d+\.\d+)[-\w]*(?:@([-\da-f]+))?"?', re.ASCII)
 """A version, or an entity tag with the id of its session."""
+_OTHER_SESSION = (
+    "The etag may be of another session: a name that is deleted and saved again is a new session. "
+    "Choose a version from `history`."
+)
 
 
 def read_request(name: str, route: str) -> Request:
@@ -27,7 +31,10 @@ def changes_request(name: str, version: object, since: object) -> Request:
     if not found or not isinstance(since, str | None):
         raise PSPError('`version` and `since` must be strings: a version, as "1.7", or an etag.')
     query = {} if since is None else {"since": since}
-    return Request("GET", name, query, id=found[2], route=f"/revisions/{found[1]}/changes")
+    advice = {"session_not_found": _OTHER_SESSION} if found[2] else {}
+    if since and "@" in since:
+        advice["revision_not_found"] = _OTHER_SESSION
+    return Request("GET", name, query, id=found[2], route=f"/revisions/{found[1]}/changes", advice=advice)
 
 
 def rollback_request(

@@ -48,6 +48,8 @@ class Request:
     """A route below `/api/v2` that is not of one session, such as `/sessions`. The name is then empty."""
     uses_cache: bool = False
     """Only for a load in Playwright's form, in which the cache can read when the cookies expire."""
+    advice: dict[str, str] = field(default_factory=dict)
+    """Replaces the usual advice for these error codes."""
 
 
 def _parse_nodes(endpoint: str | Sequence[str]) -> list[httpx.URL]:
@@ -216,6 +218,7 @@ class Attempts:
             is_save_by_name=is_save_by_name,
             is_sharing=bool(request.path),
             is_undeletion=request.route == "/undelete",
+            advice_by_code=request.advice,
         )
 
     def _summed_up(self, error: PSPError) -> PSPError:

@@ -8,7 +8,7 @@ from pathlib import Path
 from ._base import format_of, is_detectable
 from ._content import lacks_login
 from ._errors import PSPError
-from ._types import SaveFormat
+from ._types import Loaded, SaveFormat
 
 _MAX_FILE_BYTES = 50 * 1024 * 1024
 """The server's limit for a body."""
@@ -48,6 +48,8 @@ def _read(path: Path, subject: str) -> bytes:
 
 def resolve(source: object, format: SaveFormat | None, url: str | None) -> tuple[object, SaveFormat | None]:
     """The source, or the content of the file that it names, and its format. A `Cookie` header has a `url`."""
+    if isinstance(source, Loaded):
+        raise PSPError("This is the result of `get` or `restore`: pass its `.state` to `save`.")
     if isinstance(source, os.PathLike):
         body = _read(Path(source), f"The file {os.fspath(source)!r}")
     elif isinstance(source, str) and len(source) <= _MAX_PATH_LENGTH and not re.search(r"[\0\t\n]|://", source):

@@ -153,7 +153,9 @@ class Watch:
         if _is_stream(response):
             return PSPError(f"{self._node} has ended the watch. Check that the cluster runs.", code="unreachable")
         answer = self._answer(response, bytes(self._unread))
-        return answer.refusal(self._name, is_save_by_name=False, is_sharing=False, is_undeletion=False)
+        return answer.refusal(
+            self._name, is_save_by_name=False, is_sharing=False, is_undeletion=False, advice_by_code={}
+        )
 
     def _lose(self, error: PSPError) -> list[WatchEvent]:
         """Turns to the next node, returns the event that the error stands for, or raises the error."""
