@@ -158,8 +158,8 @@ codes! {
     Internal 500 "internal" "Internal error"
     /// There is no browser pool. Restore the session in a browser of your own.
     BrowserUnavailable 501 "browser_unavailable" "Browser automation not available"
-    /// The node is cut off, and cannot check keys. Use another node.
-    AuthStale 503 "auth_stale" "This node is cut off and cannot check API keys: use another node"
+    /// The node is cut off, and cannot check keys. Use another node. If all say so, a region of the pinned tenant is away.
+    AuthStale 503 "auth_stale" "This node cannot check the API key: use another node. If none can, a region of the tenant is away"
     /// Another region may have taken over the session. Retry after a second, or read with `consistency=local`.
     RegionLease 503 "region_lease" "Another region may have taken over the session; nothing was changed, and reads with consistency=local still work"
     /// The request needs a newer data format. Retry when the operator has finished the upgrade.

@@ -260,23 +260,16 @@ impl Writes {
             if !again || !self.node.is_attached() || Instant::now() + pause >= deadline {
                 return Err(error.into_failure(uncertain));
             }
-            if !uncertain && name.is_some_and(|name| self.may_lose_claim(&request, name)) {
+            // The claim of a first save may be free by now.
+            if !uncertain
+                && name.is_some_and(|name| name.losses.is_some())
+                && self.homes.is_home_lost(request.session)
+            {
                 return Err(Refused::OutdatedBinding(NameState::Pending).into());
             }
             self.node.metrics.retries.increment(1);
             sleep(pause).await;
         }
-    }
-
-    /// Whether a first save waits for a lost region, so that another save may replace its claim. It would then make a
-    /// second session when the region returns.
-    fn may_lose_claim(&self, request: &WriteRequest, name: &NameCheck) -> bool {
-        name.may_create()
-            && request.options.lock.is_none()
-            && name.open_until > self.node.clock.now()
-            && self.homes.is_home_lost(request.session)
-            && self.replication.must_ask_leader(request.tenant) == Ok(true)
-            && self.regions.records_need(request.tenant) == Ok(None)
     }
 
     /// Whether the session was to be born in a region that is removed, and no other region has even its tombstone.

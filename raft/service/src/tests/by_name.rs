@@ -476,6 +476,7 @@ async fn a_save_of_an_older_node_is_told_to_retry_during_a_naming() {
     let claim = NameCheck {
         action: NameAction::Save(github()),
         epoch: Version::FIRST.epoch,
+        losses: model::tagged::Added(None),
         open_until: region.clock.now().plus(NAME_CLAIM_TTL),
     };
     let mut request = write(&region, session, titled("a"));

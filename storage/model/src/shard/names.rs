@@ -33,6 +33,9 @@ pub struct NameBinding {
     /// The session's epoch for which the binding holds. A session that was deleted returns only in a later epoch, so it
     /// is not used by its name before the binding has been renewed.
     pub epoch: u32,
+    /// The losses of the session's birth region that the claim has outlived. Only a later loss frees it, and after a later
+    /// one it creates no session. Since format 15.
+    pub losses: Added<u32>,
     /// Until this log time, a write by the name may create the session or give it the name.
     pub open_until: UnixMillis,
     /// What the binding alone says of its session. Since format 15.

@@ -6,6 +6,7 @@ use interface::NameState;
 use model::id::Version;
 use model::name::SessionName;
 use model::shard::NameBinding;
+use model::tagged::Added;
 use model::time::UnixMillis;
 
 /// What a write needs of its session's name, and what it does with it.
@@ -14,6 +15,8 @@ pub(crate) struct NameCheck {
     pub(crate) action: NameAction,
     /// As in [`NameBinding`].
     pub(crate) epoch: u32,
+    /// As in [`NameBinding`], if another save may replace the claim. Since format 15.
+    pub(crate) losses: Added<Option<u32>>,
     /// As in [`NameBinding`].
     pub(crate) open_until: UnixMillis,
 }
@@ -40,6 +43,7 @@ impl NameCheck {
         Self {
             action,
             epoch: binding.epoch,
+            losses: Added(None),
             open_until: binding.open_until,
         }
     }

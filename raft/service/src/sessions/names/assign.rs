@@ -28,6 +28,7 @@ pub(super) const fn unbound(session: SessionId) -> NameBinding {
     NameBinding {
         session,
         epoch: 0,
+        losses: Added(0),
         open_until: UnixMillis(0),
         basis: Added(BindingBasis::Unknown),
         previous: None,

@@ -53,6 +53,7 @@ mod tests {
         let binding = NameBinding {
             session: SessionId::FIRST,
             epoch: 1,
+            losses: Added(0),
             open_until: UnixMillis(0),
             basis: Added::default(),
             previous: None,

@@ -9,6 +9,7 @@ use model::id::{GroupId, SessionId, SessionKey, TenantId, Version};
 use model::limits::NAME_CLAIM_TTL;
 use model::name::SessionName;
 use model::shard::{BindingBasis, FormerSession, Location, NameBinding, Predecessor};
+use model::tagged::Added;
 use tokio::time::Instant;
 
 use super::Names;
@@ -148,8 +149,19 @@ impl<'a> NameLookup<'a> {
             return self.leave_cache(renewed).await;
         }
         let expected = Some(tried);
+        let losses = Added(self.names.ended_losses(tried.session));
         let swap = match (renewed, state) {
             (Some(new), _) => Some(Swap { expected, new }),
+            (None, NameState::Pending)
+                if self
+                    .losses_of(&tried)
+                    .is_some_and(|outlived| outlived < *losses) =>
+            {
+                Some(Swap {
+                    expected,
+                    new: NameBinding { losses, ..tried },
+                })
+            }
             (None, NameState::Pending) => self.after_naming().await?,
             (None, _) => self.claim(expected, self.names.predecessor(&tried, state)),
         };
@@ -203,6 +215,11 @@ impl<'a> NameLookup<'a> {
         !self.is_cached && self.names.may_be_replaced(self.tenant, binding)
     }
 
+    /// The losses that a claim has outlived, if this request may create its session and another one may replace it.
+    pub(super) fn losses_of(&self, claim: &NameBinding) -> Option<u32> {
+        (self.birth.is_some() && self.must_confirm(claim)).then_some(*claim.losses)
+    }
+
     /// Notes that the binding's session has the name.
     pub(super) fn succeeded(&self, binding: NameBinding) {
         if !self.is_cached && !self.must_confirm(&binding) {
@@ -250,6 +267,7 @@ impl<'a> NameLookup<'a> {
         let new = NameBinding {
             session: SessionId::new(birth.birth_region(), birth.slot(), random()),
             epoch: Version::FIRST.epoch,
+            losses: Added(self.names.ended_losses(birth)),
             open_until: self.names.node.clock.now().plus(NAME_CLAIM_TTL),
             basis: self.names.basis(BindingBasis::NewSession),
             previous,

@@ -3,6 +3,7 @@
 //! With `geo-sync`, a session that no other region knows was never acknowledged or shown. So its name may be claimed again.
 //! The lost region may have the session all the same, and takes the name from it when it is back.
 
+use model::id::SessionId;
 use std::time::Duration;
 
 use model::id::{SessionKey, TenantId, Version};
@@ -35,6 +36,19 @@ impl Names {
         matches!(self.node.tenant(tenant), Ok(Some(record)) if record.replication == settings)
     }
 
+    /// The losses from which a session's birth region has returned, if a binding can store them.
+    pub(super) fn ended_losses(&self, session: SessionId) -> u32 {
+        let region = self.regions.region_state(session.birth_region());
+        if region.lost.is_none()
+            && region.losses > 0
+            && *self.basis(BindingBasis::Confirmed) == BindingBasis::Confirmed
+        {
+            region.losses
+        } else {
+            0
+        }
+    }
+
     /// Whether another node may have found this claim lost. This node may not have heard of a loss while the claim is open.
     pub(super) fn may_be_replaced(&self, tenant: TenantId, binding: &NameBinding) -> bool {
         *binding.basis != BindingBasis::Confirmed
@@ -54,7 +68,8 @@ impl Names {
     /// the tenant's copies are confirmed, or the claim was still open when the region fell silent.
     pub(super) fn is_lost_claim(&self, tenant: TenantId, binding: &NameBinding) -> bool {
         let map = self.regions.meta_state();
-        let lost = map.region_state(binding.session.birth_region()).lost;
+        let region = map.region_state(binding.session.birth_region());
+        let lost = region.lost.filter(|_| region.losses > *binding.losses);
         let has_copies = self
             .node
             .read_meta(|view| history::copies_changed(view, tenant))

@@ -99,7 +99,8 @@ impl Names {
             }
             let mut request = request_for(&write, binding.session, succession);
             let key = SessionKey::new(request.tenant, request.session);
-            let check = NameCheck::new(action.clone(), &binding);
+            let mut check = NameCheck::new(action.clone(), &binding);
+            check.losses.0 = lookup.losses_of(&binding);
             let token = request.options.lock;
             let written = if let Some(end) = wait_end {
                 shorten_wait(&mut request, end);

@@ -73,6 +73,15 @@ impl ShardWriter {
             None if is_open => NameState::Pending,
             None => NameState::Missing,
         };
+        // Another save may have replaced the claim while this region was lost.
+        if record.is_none()
+            && is_open
+            && check.losses.is_some_and(|outlived| {
+                outlived < self.regions.region_state(self.node.region).losses
+            })
+        {
+            return Ok(Some(RoundResult::Refuse(Refused::OutdatedBinding(state))));
+        }
         if check.permits(&state, record.is_some()) {
             return Ok(None);
         }

@@ -314,7 +314,9 @@ impl MetaState {
         });
         match copies.mode == ReplicationMode::None || others {
             true => Ok(()),
-            false => Err("copies need a second region that the tenant may use"),
+            false => Err(
+                "copies need a second region that the tenant may use: name another one, or set `--copies none`",
+            ),
         }
     }
 }

@@ -156,7 +156,15 @@ pub(super) fn replace_by_remote(
     let is_lost = |version| lost.iter().any(|branch| branch.contains(version));
     match record {
         Some(Record::Live(live)) => {
-            if is_lost(live.version) {
+            // A move makes a version, and changes nothing.
+            let has_only_moved = |branch: &LostBranch| {
+                branch.contains(live.version)
+                    && branch.after.revision == live.version.revision
+                    && live.is_same_content(live.version, &live.equal_versions, branch.after)
+            };
+            if is_lost(live.version)
+                && !(state.format() >= Format::RECORD_GROUPS && lost.iter().any(has_only_moved))
+            {
                 conflict::keep_as_conflict(state, key, live, now)?;
             }
             write::remove_content(state, key, live)?;

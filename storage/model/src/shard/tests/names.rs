@@ -9,6 +9,7 @@ fn binding(random: u8) -> Option<NameBinding> {
     Some(NameBinding {
         session: session(random),
         epoch: 1,
+        losses: Added(0),
         open_until: START,
         basis: Added::default(),
         previous: None,
@@ -80,6 +81,7 @@ fn the_bytes_of_a_binding_stay() {
     let binding = NameBinding {
         session: SessionId::from_bytes([0xab; 16]),
         epoch: 2,
+        losses: Added(0),
         open_until: UnixMillis(3),
         basis: Added::default(),
         previous: None,

@@ -45,7 +45,7 @@ impl Live {
     }
 
     /// Whether the content that is stored as `stored` is that of `version`.
-    pub(super) fn is_same_content(
+    pub(in crate::shard) fn is_same_content(
         &self,
         stored: Version,
         equal: &EqualVersions,

@@ -144,3 +144,32 @@ async fn only_present_regions_become_former_ones_and_none_of_them_is_removed_yet
             .contains("copies")
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_session_that_has_only_moved_to_the_lost_region_leaves_no_conflict() {
+    for millis in (100..700).step_by(40) {
+        let (users, sessions) = Clients::new(STRICT, &[]).await;
+        let service = users.regions.service(EU);
+        let loss = async {
+            until_passed(Duration::from_millis(millis)).await;
+            users.regions.kill(US);
+        };
+        drop(tokio::join!(
+            service.relocate(users.tenant, sessions[0], US, REQUEST),
+            loss
+        ));
+        users.until_region_state(US, "lost").await;
+        users.until_written(EU, sessions[0], 2).await;
+        users.regions.start(US).await;
+        users.until_region_state(US, "well").await;
+        let states = [EU, US, AP]
+            .into_iter()
+            .flat_map(|region| users.regions.stored(region));
+        assert!(
+            !states
+                .flat_map(|state| state.0.into_keys())
+                .any(|key| matches!(key, Key::Conflict(..))),
+            "{millis} ms"
+        );
+    }
+}

@@ -441,6 +441,10 @@ async fn first_saves_that_race_with_the_return_of_their_region_make_one_session(
             }
         };
         join_all((0..240).map(race)).await;
+        assert_eq!(
+            users.billed(EU).await,
+            i64::try_from(SESSIONS).unwrap() + 241
+        );
     }
 }
 
