@@ -346,8 +346,20 @@ impl<'a> NameLookup<'a> {
         let query = |group| names.router.query(group, LocationQuery(key), until);
         let (mut has_ended, mut is_silent) = (false, false);
         let mut is_lost = is_lost_claim && !groups.is_empty();
-        for reply in join_all(groups.into_iter().map(query)).await {
-            is_lost &= matches!(reply, Ok(Location::Unknown) | Err(_));
+        let successor = names
+            .successors
+            .successor_of(session.birth_region(), self.tenant)
+            .ok()
+            .flatten();
+        for (group, reply) in groups
+            .iter()
+            .zip(join_all(groups.iter().copied().map(query)).await)
+        {
+            // A nearer region may have got a copy first. Only that of the successor was waited for, and is taken over.
+            let is_spare_copy = successor
+                .is_some_and(|successor| group.region() != Some(successor))
+                && matches!(reply, Ok(Location::Moved(away)) if away.epoch == Version::FIRST.epoch);
+            is_lost &= is_spare_copy || matches!(reply, Ok(Location::Unknown) | Err(_));
             is_silent |= reply.is_err();
             match reply {
                 Ok(Location::Here(..)) => return Some(false),

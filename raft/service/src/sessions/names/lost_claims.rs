@@ -1,6 +1,6 @@
 //! Names that were claimed for a new session in a region that is lost.
 //!
-//! With `geo-sync`, a session that no other region knows was never acknowledged or shown. So its name may be claimed again.
+//! With `geo-sync`, a session that the successor does not know was never acknowledged or shown. So its name may be claimed again.
 //! The lost region may have the session all the same, and takes the name from it when it is back.
 
 use model::id::SessionId;

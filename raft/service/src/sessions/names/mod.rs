@@ -57,6 +57,7 @@ use crate::node::local_node::LocalNode;
 use crate::node::permits::release_when_slow;
 use crate::regions::homes::Homes;
 use crate::regions::states::Regions;
+use crate::regions::successors::Successors;
 use crate::routing::deadline::deadline_in;
 use crate::routing::proposer::Proposer;
 use crate::routing::router::Router;
@@ -192,6 +193,7 @@ pub(crate) struct Names {
     router: Arc<Router>,
     regions: Arc<Regions>,
     homes: Arc<Homes>,
+    successors: Arc<Successors>,
     proposer: Arc<Proposer>,
     writes: Arc<Writes>,
     reads: Arc<Reads>,
@@ -207,6 +209,7 @@ impl Names {
             router: Arc::clone(&core.router),
             regions: Arc::clone(&core.regions),
             homes: Arc::clone(&core.homes),
+            successors: Arc::clone(&core.successors),
             proposer: Arc::clone(&core.proposer),
             writes: Arc::clone(writes),
             reads: Arc::clone(reads),

@@ -58,3 +58,21 @@ async fn a_claim_is_found_lost_although_another_region_is_silent_for_a_moment() 
         tokio::join!(users.save(US, "shop"), silence).0.unwrap();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_name_is_free_if_its_first_save_has_reached_a_third_region_and_not_the_successor() {
+    let (users, _) = Clients::new(STRICT, &[]).await;
+    users.until_saved(EU, "first").await;
+    let request = users.request(users.id(AP, None).await, WriteOp::Put(Blob("{}".into())));
+    users.regions.cut(AP, EU);
+    users
+        .regions
+        .service(US)
+        .write_named(named_write("shop", request), &NoPermit)
+        .await
+        .unwrap_err();
+    assert_eq!(users.bodies_in(US), users.bodies_in(EU) + 1);
+    users.regions.kill(AP);
+    until_passed(Duration::from_secs(15)).await;
+    users.save(US, "shop").await.unwrap();
+}

@@ -6,7 +6,7 @@ use model::state::Key;
 use super::*;
 
 impl Clients {
-    fn bodies_in(&self, region: RegionId) -> usize {
+    pub(super) fn bodies_in(&self, region: RegionId) -> usize {
         let keys = self
             .regions
             .stored(region)
