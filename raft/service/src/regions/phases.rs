@@ -121,8 +121,8 @@ impl Phases {
                     || changed.0 == 0 && map.records.copies_changed.0 > 0
             });
             let (changed, seen) =
-                *unconfirmed.get_or_insert((map.records.copies_changed, Instant::now()));
-            if seen.elapsed() >= LOSS_TIMEOUT
+                *unconfirmed.get_or_insert_with(|| (map.records.copies_changed, Instant::now()));
+            if (changed.0 == 0 || seen.elapsed() >= LOSS_TIMEOUT)
                 && let Err(error) = self.confirm_copies(&map, changed).await
                 && seen.elapsed() >= CONFIRMATION_WARNING
                 && warned.replace(changed) != Some(changed)

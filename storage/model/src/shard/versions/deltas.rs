@@ -33,7 +33,7 @@ impl Live {
     pub(in crate::shard) fn take_base_of(&mut self, other: &Self) {
         let end = other.versions().bases_until;
         self.edit_versions(|versions| {
-            versions.bases_until = versions.bases_until.into_iter().chain(end).min()
+            versions.bases_until = versions.bases_until.into_iter().chain(end).min();
         });
     }
 
