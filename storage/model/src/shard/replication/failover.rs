@@ -16,6 +16,7 @@ use crate::calendar::Day;
 use crate::codec::{self, Blob};
 use crate::format::Format;
 use crate::id::{RegionId, SessionKey, Version};
+use crate::shard::Live;
 use crate::shard::moves::{self, PendingMove};
 use crate::shard::record::Record;
 use crate::shard::{
@@ -44,6 +45,19 @@ impl LostBranch {
     #[must_use]
     pub fn contains(&self, version: Version) -> bool {
         version > self.after && version.epoch < self.before
+    }
+}
+
+impl Live {
+    /// Whether its version is a conflict. A move makes a version and changes nothing, so since format 15 it is none.
+    pub(super) fn has_lost_write(&self, lost: &[LostBranch], format: Format) -> bool {
+        let has_only_moved = |after: Version| {
+            format >= Format::RECORD_GROUPS
+                && after.revision == self.version.revision
+                && self.is_same_content(self.version, &self.equal_versions, after)
+        };
+        lost.iter()
+            .any(|branch| branch.contains(self.version) && !has_only_moved(branch.after))
     }
 }
 
@@ -156,15 +170,7 @@ pub(super) fn replace_by_remote(
     let is_lost = |version| lost.iter().any(|branch| branch.contains(version));
     match record {
         Some(Record::Live(live)) => {
-            // A move makes a version, and changes nothing.
-            let has_only_moved = |branch: &LostBranch| {
-                branch.contains(live.version)
-                    && branch.after.revision == live.version.revision
-                    && live.is_same_content(live.version, &live.equal_versions, branch.after)
-            };
-            if is_lost(live.version)
-                && !(state.format() >= Format::RECORD_GROUPS && lost.iter().any(has_only_moved))
-            {
+            if live.has_lost_write(lost, state.format()) {
                 conflict::keep_as_conflict(state, key, live, now)?;
             }
             write::remove_content(state, key, live)?;

@@ -307,8 +307,7 @@ pub(in crate::shard) fn keep_if_on_lost_branch(
     lost: &[LostBranch],
     now: UnixMillis,
 ) -> Result<(), StateError> {
-    let version = copied.live.version;
-    match lost.iter().any(|branch| branch.contains(version)) {
+    match copied.live.has_lost_write(lost, state.format()) {
         true => conflict::keep_as_conflict(state, key, &copied.live, now),
         false => Ok(()),
     }

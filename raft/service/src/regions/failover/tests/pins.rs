@@ -162,14 +162,19 @@ async fn a_session_that_has_only_moved_to_the_lost_region_leaves_no_conflict() {
         users.until_written(EU, sessions[0], 2).await;
         users.regions.start(US).await;
         users.until_region_state(US, "well").await;
-        let states = [EU, US, AP]
-            .into_iter()
-            .flat_map(|region| users.regions.stored(region));
-        assert!(
-            !states
-                .flat_map(|state| state.0.into_keys())
-                .any(|key| matches!(key, Key::Conflict(..))),
-            "{millis} ms"
-        );
+        // A session that was only staged is offered to its new home, which knows that version.
+        until(
+            &format!("no conflict stays after {millis} ms"),
+            async || {
+                let states = [EU, US, AP]
+                    .into_iter()
+                    .flat_map(|region| users.regions.stored(region));
+                states
+                    .flat_map(|state| state.0.into_keys())
+                    .all(|key| !matches!(key, Key::Conflict(..)))
+                    .then_some(())
+            },
+        )
+        .await;
     }
 }
