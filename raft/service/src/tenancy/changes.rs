@@ -8,6 +8,7 @@ use interface::Refused;
 use model::format::Format;
 use model::id::{RegionId, RequestId, TenantId};
 use model::meta::{self, MetaCommand, MetaOutcome, TenantChange, TenantCommand};
+use model::tenant::replication::ReplicationMode;
 use model::tenant::service::Propagation;
 use model::tenant::{Tenant, is_title};
 
@@ -107,10 +108,50 @@ impl Tenants {
         titled.await.map_err(|_failure| TryError::Unknown)
     }
 
+    /// Refuses what the cluster's format cannot do. Before format 15, a region drops its copies as soon as a tenant leaves it,
+    /// so the loss of another one could lose acknowledged writes.
+    async fn check_format(&self, command: &TenantCommand) -> Result<(), TryError> {
+        self.node.needs_format(command.format())?;
+        let (tenant, changes) = if let TenantCommand::Change { tenant, change } = command {
+            (tenant, std::slice::from_ref(change))
+        } else if let TenantCommand::ChangeAll { tenant, changes } = command {
+            (tenant, changes.as_slice())
+        } else {
+            return Ok(());
+        };
+        if self.node.writes_format(Format::RECORD_GROUPS)?
+            || !changes
+                .iter()
+                .any(|change| matches!(change, TenantChange::Regions(_)))
+        {
+            return Ok(());
+        }
+        self.node.meta()?.barrier(CHANGE_TIMEOUT).await?;
+        let Some(tenant) = self
+            .node
+            .tenant(*tenant)?
+            .filter(|tenant| tenant.replication.mode != ReplicationMode::None)
+        else {
+            return Ok(());
+        };
+        let moves = changes.iter().any(|change| matches!(change, TenantChange::Regions(regions) if *regions != tenant.residency.allowed));
+        let ends_copies = changes.iter().any(|change| matches!(change, TenantChange::Replication(copies) if copies.mode == ReplicationMode::None));
+        if moves
+            && !ends_copies
+            && self
+                .node
+                .read_meta(|view| meta::refusal(view, command))?
+                .is_none()
+        {
+            self.node.needs_format(Format::RECORD_GROUPS)?;
+        }
+        Ok(())
+    }
+
     /// Refuses a change of tenants or plans that the meta group would refuse. This node's copy may be behind, so it is
     /// brought up to date before it refuses anything.
     pub(crate) async fn check_change(&self, command: &TenantCommand) -> Result<(), TryError> {
-        self.node.needs_format(command.format())?;
+        self.check_format(command).await?;
         let refusal = |view: &View| meta::refusal(view, command);
         if self.node.read_meta(refusal)?.is_none() {
             return Ok(());
@@ -127,7 +168,7 @@ impl Tenants {
         &self,
         command: TenantCommand,
     ) -> Result<MetaOutcome, TryError> {
-        self.node.needs_format(command.format())?;
+        self.check_format(&command).await?;
         let meta = self.node.meta()?;
         let outcome = meta.change(MetaCommand::Tenants(command)).await;
         let outcome = outcome.map_err(|error| match error {

@@ -178,3 +178,33 @@ async fn a_session_that_has_only_moved_to_the_lost_region_leaves_no_conflict() {
         .await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_tenant_with_copies_keeps_its_regions_until_the_upgrade_is_finished() {
+    let (users, _) = Clients::in_regions(FakeRegions::before_upgrade(), STRICT, &[EU, AP]).await;
+    let tenancy = users.regions.tenancy(EU);
+    let pin = |other| TenantChange::Regions(vec![EU, other]);
+    let alone = tenancy.change_tenant(users.tenant, pin(US)).await;
+    let together = tenancy
+        .change_tenant_at_once(users.tenant, vec![TenantChange::Teams(2), pin(US)])
+        .await;
+    for refused in [alone, together] {
+        assert!(matches!(refused, Err(Failure::Upgrading)), "{refused:?}");
+    }
+    users.set(pin(AP)).await;
+    let invalid = tenancy
+        .change_tenant(users.tenant, TenantChange::Regions(vec![US]))
+        .await;
+    assert!(matches!(invalid, Err(Failure::Refused(_))), "{invalid:?}");
+    let without_copies = vec![TenantChange::Replication(NO_COPIES), pin(US)];
+    tenancy
+        .change_tenant_at_once(users.tenant, without_copies)
+        .await
+        .unwrap();
+    users.set(TenantChange::Replication(STRICT)).await;
+    users.regions.upgrade();
+    until("the pin changes", async || {
+        tenancy.change_tenant(users.tenant, pin(AP)).await.ok()
+    })
+    .await;
+}
