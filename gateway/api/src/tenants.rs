@@ -50,6 +50,9 @@ pub struct Tenant {
     /// The only regions that store its sessions and keys. Null means all regions.
     #[schema(required)]
     pub regions: Option<Vec<String>>,
+    /// Only while a change of `regions` is under way: the regions before it. They still get copies, and would take over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_regions: Option<Vec<String>>,
     /// The region that has its sessions if their number is limited, and its ledger if it is pinned to one or two regions.
     pub ledger_region: String,
     /// What the loss of each of its regions would mean for it.

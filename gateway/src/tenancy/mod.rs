@@ -104,6 +104,10 @@ pub(crate) fn shown(
         regions: residency
             .is_pinned()
             .then(|| names.names_of(&residency.allowed)),
+        former_regions: residency
+            .former
+            .as_ref()
+            .map(|former| names.names_of(former)),
         ledger_region: names.name_of(residency.ledger_region),
         copies: tenant.replication.into(),
         region_loss: region_loss::region_losses(tenant, plans, sessions, names),

@@ -3036,6 +3036,7 @@ export interface components {
             created: string;
             developers?: number | null;
             erased?: string | null;
+            formerRegions?: string[] | null;
             ledgerRegion: string;
             limits: components["schemas"]["Limits"];
             members: components["schemas"]["Member"][];

@@ -111,7 +111,14 @@ pub(crate) async fn tenant(context: &Context, command: TenantCommand) -> Result<
             let (servers, path) = (context.operator()?, path_of(&name));
             let copies = get(&servers, &path).await?["copies"].take();
             let settings = settings_body(*changes, copies)?;
-            send(&servers, Method::PATCH, &path, &settings).await?
+            let changed = send(&servers, Method::PATCH, &path, &settings).await?;
+            if let Some(former) = typed::<Option<Vec<String>>>(&changed["formerRegions"])? {
+                environment::console::note(&format!(
+                    "the change of regions is not finished: {} keep their copies until the new regions have theirs. `pspd tenant show {name}` has `formerRegions` until then",
+                    former.join(", ")
+                ));
+            }
+            changed
         }
         TenantCommand::Erase {
             name,

@@ -59,4 +59,16 @@ async fn each_region_of_a_tenant_has_a_sentence_about_its_loss() {
     cluster.run("tenant set bank --copies geo-sync");
     let stops = "No session can be used until the region is back: these copies and this failover need a third region.";
     is_told("bank", &[("us", stops), ("ap", stops)]).await;
+
+    let changed = cluster.pspd("tenant set bank --regions us,eu");
+    assert_contains(
+        &String::from_utf8_lossy(&changed.stderr),
+        &["not finished: us, ap keep their copies"],
+    );
+    let former = || cluster.json("tenant show bank -o json")["formerRegions"].take();
+    assert_eq!(former(), json!(["us", "ap"]));
+    until("the change is finished", async || {
+        former().is_null().then_some(())
+    })
+    .await;
 }
