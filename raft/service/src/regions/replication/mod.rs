@@ -26,6 +26,7 @@ pub(crate) mod queries;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use model::id::{GroupId, RegionId, TenantId};
 use model::lru::Lru;
@@ -79,6 +80,8 @@ pub(crate) struct Replication {
     regions: Arc<Regions>,
     leases: Arc<Leases>,
     settings: RwLock<SettingsCache>,
+    /// Counts how often `settings` was cleared, so that nothing enters it that was read before.
+    settings_clears: AtomicU64,
     /// For each shard that this node leads, and each other region: what the region has of the shard.
     ack_trackers: Mutex<BTreeMap<(GroupId, RegionId), Arc<ack_tracker::AckTracker>>>,
     last_acknowledged: last_acknowledged::LastAcknowledged,
@@ -99,6 +102,7 @@ impl Replication {
             regions: Arc::clone(regions),
             leases: Arc::clone(leases),
             settings: RwLock::default(),
+            settings_clears: AtomicU64::new(0),
             ack_trackers: Mutex::default(),
             last_acknowledged: last_acknowledged::LastAcknowledged::default(),
             degraded: Mutex::default(),
@@ -140,8 +144,7 @@ impl Replication {
         {
             return Ok(Arc::clone(settings));
         }
-        // Locked first, so that nothing older enters the cache after it was cleared.
-        let mut cache = self.settings.write();
+        let (began, clears) = (Instant::now(), self.settings_clears.load(Ordering::SeqCst));
         let record = self.node.tenant(tenant)?;
         let regions = self.node.links()?.directory.regions();
         let regions: Vec<RegionId> = regions.into_iter().map(|(region, _)| region).collect();
@@ -171,7 +174,12 @@ impl Replication {
                 residency: Some(tenant.residency),
             });
         let settings = Arc::new(settings.unwrap_or_default());
-        cache.insert(tenant, (Instant::now(), Arc::clone(&settings)));
+        let mut cache = self.settings.write();
+        if self.settings_clears.load(Ordering::SeqCst) == clears
+            && cache.peek(&tenant).is_none_or(|(at, _)| *at <= began)
+        {
+            cache.insert(tenant, (began, Arc::clone(&settings)));
+        }
         drop(cache);
         if !settings.requires_successor() {
             self.last_acknowledged.drop_tenant(tenant);
@@ -207,6 +215,7 @@ impl Replication {
 
     /// Clears the cached replication settings, because a tenant's settings may have changed.
     pub(crate) fn clear_tenant_replication(&self) {
+        self.settings_clears.fetch_add(1, Ordering::SeqCst);
         self.settings.write().clear();
     }
 }
