@@ -240,7 +240,7 @@ pub fn missing(seeds: u64, style: Option<Style>, have: impl Fn(&str) -> bool) ->
         Some(Style::Moves) => &moves::REQUIRED_EVENTS,
         Some(Style::Records) => &regions::records::REQUIRED_EVENTS,
         Some(Style::Outages | Style::Growth | Style::Upgrade) => &[],
-        _ => &[DECAY],
+        _ => &[DECAY, super::large::DELTAS],
     };
     names
         .chain(others.iter().map(|name| (*name).to_owned()))
@@ -251,6 +251,7 @@ pub fn missing(seeds: u64, style: Option<Style>, have: impl Fn(&str) -> bool) ->
 impl World {
     /// Injects a random fault, if it finds a target.
     pub(super) async fn fault(&mut self) -> Result<(), Violation> {
+        self.note_deltas();
         if self.lab.plan.regions.is_empty() {
             self.decay();
         }

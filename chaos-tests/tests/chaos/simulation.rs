@@ -185,9 +185,7 @@ fn seeds_hold() {
             let count = outcome.coverage.get("operations").copied().unwrap_or(0);
             operations.fetch_add(count, Ordering::Relaxed);
             let seen = outcome.coverage.into_keys();
-            faults
-                .lock()
-                .extend(seen.filter(|what| what.starts_with("fault")));
+            faults.lock().extend(seen);
         }
     };
     let threads = thread::available_parallelism()

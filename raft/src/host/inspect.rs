@@ -11,7 +11,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use model::id::{GroupId, NodeId, SessionId, SessionKey, TenantId};
 use model::meta::MetaState;
-use model::shard::Record;
+use model::shard::{Record, newest_delta};
 use model::state::{Key, StateError};
 use model::time::UnixMillis;
 use storage::disk::Disk;
@@ -251,6 +251,15 @@ impl InspectedReplica {
             }
         }
         Ok(living)
+    }
+
+    /// Whether it has a readable body that is stored as a delta.
+    #[must_use]
+    pub fn has_delta(&self) -> bool {
+        let view = self.store.current().view();
+        self.live_sessions().unwrap_or_default().into_iter().any(|key| {
+            matches!(Record::load(&view, key.tenant, key.session), Ok(Some(Record::Live(live))) if matches!(newest_delta(&view, key, &live), Ok(Some(_))))
+        })
     }
 }
 

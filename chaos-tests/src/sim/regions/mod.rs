@@ -53,7 +53,8 @@ const END_TIMEOUT: Duration = Duration::from_secs(90);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What must have happened in a campaign besides its faults, by the names under which it is counted.
-pub(super) const REQUIRED_EVENTS: [&str; 7] = [
+pub(super) const REQUIRED_EVENTS: [&str; 8] = [
+    super::large::DELTAS,
     "region was lost, taken over, and is back",
     "lost branch stayed as a conflict",
     "session moved by request",
