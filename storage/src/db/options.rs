@@ -1,11 +1,12 @@
 //! What all tablets of a process share (a memory budget and a few threads), and the RocksDB options of each tablet.
 //!
-//! - All tablets together stay within about `memory_bytes`. Their write buffers have up to a twelfth of it (but
-//!   512 KiB each at least), their value caches as much. Block cache, blob cache and memtables share the rest.
+//! - All tablets together stay within about `memory_bytes`. Their write buffers have up to an eighth of it (but
+//!   512 KiB each at least), their value caches as much. Block cache and memtables share the rest.
 //! - The number of open files of a tablet is limited.
 //! - RocksDB's write-ahead log is off, because the Raft log replays what a crash undoes.
 //! - Values from [`MIN_BLOB_BYTES`] are stored in blob files, so compactions do not copy them with the keys. They are
-//!   not compressed there: session bodies are encrypted and do not shrink.
+//!   not compressed there: session bodies are encrypted and do not shrink. Nor are they cached: the service has
+//!   the opened documents, and the kernel the files. A third copy would displace records.
 //! - Checksums do without SSE 4.2, which would save 6 % of a write of 64 KiB: RocksDB chooses when it is compiled, and some
 //!   virtual processors lack it.
 
@@ -42,7 +43,7 @@ const BLOOM_BITS: f64 = 10.0;
 pub struct StateConfig {
     /// Bytes for the caches, write buffers and memtables of all tablets together.
     pub memory_bytes: usize,
-    /// Bytes of one tablet's memtable before it is flushed. All memtables together use at most a quarter of
+    /// Bytes of one tablet's memtable before it is flushed. All memtables together use at most three eighths of
     /// `memory_bytes`.
     pub memtable_bytes: usize,
     /// Threads for the compactions of all tablets together; flushes have one more.
@@ -54,7 +55,7 @@ pub struct StateConfig {
 impl Default for StateConfig {
     fn default() -> Self {
         Self {
-            memory_bytes: 192 * 1024 * 1024,
+            memory_bytes: 128 * 1024 * 1024,
             memtable_bytes: 8 * 1024 * 1024,
             compaction_threads: 2,
             max_open_files: 128,
@@ -69,7 +70,7 @@ pub struct EngineStats {
     pub cache_bytes: u64,
     /// Bytes of the cache that are in use and cannot be evicted.
     pub cache_pinned_bytes: u64,
-    /// The bytes that all tablets may use. The cache has five sixths of them or more.
+    /// The bytes that all tablets may use. The cache has three quarters of them or more.
     pub cache_limit_bytes: u64,
     /// Bytes in memtables.
     pub memtable_bytes: u64,
@@ -104,10 +105,10 @@ impl RocksEngine {
     /// # Errors
     /// When RocksDB cannot start its threads.
     pub fn new(config: StateConfig) -> Result<Self, TabletError> {
-        let part = (config.memory_bytes / 12).min(MAX_USABLE_BYTES);
+        let part = (config.memory_bytes / 8).min(MAX_USABLE_BYTES);
         let cache = Cache::new_lru_cache(config.memory_bytes - 2 * part);
         let memtables = WriteBufferManager::new_write_buffer_manager_with_cache(
-            config.memory_bytes / 4,
+            config.memory_bytes / 8 * 3,
             false,
             cache.clone(),
         );
@@ -164,7 +165,7 @@ impl RocksEngine {
         options.create_if_missing(create);
         options.set_error_if_exists(create);
         options.set_max_open_files(i32::from(self.config.max_open_files));
-        options.set_blob_cache(&self.cache);
+
         options.set_block_based_table_factory(&self.table());
         options
     }

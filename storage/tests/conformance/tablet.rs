@@ -404,3 +404,23 @@ fn bytes_of(path: &std::path::Path) -> u64 {
     }
     found
 }
+
+#[test]
+fn large_bodies_that_are_read_take_no_room_in_the_cache() {
+    let fixture = Fixture::rocksdb();
+    let store = fixture.open();
+    let tablet = store.current();
+    let key = |number| Key::BodySlot(TenantId(1), SessionId::from_bytes([number; 16]), 0);
+
+    let body = |number: u8| value(number.into(), 9000);
+    let mut txn = tablet.begin();
+    (0..250).for_each(|number| txn.put(key(number), body(number)));
+    tablet.commit(&txn, b"1").unwrap();
+    tablet.flush().unwrap();
+    let before = fixture.engine.stats().cache_bytes;
+    for number in 0..250 {
+        assert_eq!(tablet.view().get(&key(number)).unwrap(), Some(body(number)));
+    }
+    let added = fixture.engine.stats().cache_bytes.saturating_sub(before);
+    assert!(added < 50_000, "{added}");
+}

@@ -172,7 +172,7 @@ impl SecretFiles {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct StorageLimits {
-    /// Memory for the caches and the write buffers of all shards together, at least `16MiB`. Default: `192MiB`.
+    /// Memory for the caches and the write buffers of all shards together, at least `16MiB`. Default: `128MiB`.
     pub memory: ByteSize,
     /// Size of a shard's log above which the node takes a snapshot and purges the log before it, at least `1MiB`. A
     /// node that was away for longer than the log reaches back gets a whole snapshot. Default: `256MiB`.
@@ -187,7 +187,7 @@ pub struct StorageLimits {
 impl Default for StorageLimits {
     fn default() -> Self {
         Self {
-            memory: ByteSize(192 << 20),
+            memory: ByteSize(128 << 20),
             shard_log: ByteSize(256 << 20),
             scrub_every: Span(Duration::from_hours(24)),
             scrub_rate: ByteSize(8 << 20),

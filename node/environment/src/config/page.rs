@@ -131,7 +131,7 @@ fn structs() -> BTreeMap<String, Vec<Field>> {
     all
 }
 
-/// The values of a configuration that has only what is required, by their keys: `storage.memory` is `192MiB`.
+/// The values of a configuration that has only what is required, by their keys: `storage.memory` is `128MiB`.
 fn defaults() -> BTreeMap<String, String> {
     let (_folder, source) = source(MINIMAL);
     let config = format!("{:#?}", Config::load(&source).expect("a configuration"));
@@ -156,7 +156,7 @@ fn shown(key: &str, value: &str) -> Option<String> {
         "None" | "\"\"" | "[]" | "{}" => None,
         _ if value.ends_with(['{', '(', '[']) => None,
         _ if size => Some(ByteSize(value.parse().ok()?).to_string()),
-        // Units are case-sensitive: `192MiB`.
+        // Units are case-sensitive: `128MiB`.
         _ if value.starts_with(|it: char| it.is_ascii_digit()) => Some(value.to_owned()),
         _ => Some(value.trim_matches('"').to_lowercase()),
     }
