@@ -275,6 +275,9 @@ async fn the_log_stays_long_only_while_a_replica_needs_it() {
     };
     assert!(segments(&cluster).iter().all(|count| *count >= 8));
     cluster.start(away).await.unwrap();
+    cluster.until_passed(Duration::from_secs(10)).await;
+    // The batch after a purge releases the segments.
+    cluster.write(shard(1), 2, b"next").await;
     cluster
         .until("the logs are short", |cluster| {
             segments(cluster).iter().all(|count| *count < 8)

@@ -115,17 +115,22 @@ fn damage_hidden_by_the_cache_is_found_by_a_scrub_of_the_disk() {
         let fixture = filled();
         let store = fixture.open();
         let tablet = store.current();
-        // All of it comes into the cache.
+        // The tables come into the cache.
         for number in 0..VALUES {
             tablet.view().get(&chunk(number)).unwrap();
         }
         for file in tablet_files(&fixture, extension) {
             flip(&file, 100);
         }
-        assert!(verify(&*tablet).is_ok(), "{extension}: it is in the cache");
+
         let cold = store.uncached_copy().and_then(|copy| verify(&*copy));
         assert!(cold.unwrap_err().is_damage(), "{extension}");
         assert!(tablet.damaged_reads() > 0, "{extension}: it counts");
+        assert_eq!(
+            verify(&*tablet).is_ok(),
+            extension == "sst",
+            "only tables are cached"
+        );
     }
 }
 
