@@ -275,8 +275,8 @@ async fn the_log_stays_long_only_while_a_replica_needs_it() {
     };
     assert!(segments(&cluster).iter().all(|count| *count >= 8));
     cluster.start(away).await.unwrap();
-    cluster.until_passed(Duration::from_secs(10)).await;
-    // The batch after a purge releases the segments.
+    cluster.until_passed(Duration::from_secs(8)).await;
+    // A purge is written with the next batch.
     cluster.write(shard(1), 2, b"next").await;
     cluster
         .until("the logs are short", |cluster| {
