@@ -6,12 +6,11 @@ use std::time::Duration;
 use model::id::GroupId;
 use model::meta::MetaState;
 use openraft::async_runtime::watch::WatchReceiver;
-use storage::log::LogStats;
 use storage::state::FlushPolicy;
 use tokio::time::Instant;
 
 use super::inner::{Inner, OpenReplica};
-use super::{address, copies, groups, placement, repair, upgrade};
+use super::{address, copies, groups, repair, upgrade};
 use crate::blocking::blocking;
 use crate::error::Fatal;
 use crate::group::barrier;
@@ -78,25 +77,24 @@ pub(crate) async fn limit_log(inner: Arc<Inner>) {
         metrics::set_format(inner.format.applied());
         tracing::trace!(?stats, "the log");
         // Old entries of a quiet group keep a segment in use. That is worth a snapshot only when many segments are in
-        // use.
+        // use. Earlier snapshots saved 6 % of the disk with 100,000 logins, but held some writes up for over a second.
         let crowded = stats.segments.saturating_mul(2) > inner.tuning.log.max_segments;
         // It is also worth one when the segment is damaged: what snapshots have is not needed from it.
         let gives_up = inner.scrub.must_purge(stats.oldest_generation);
-        let is_urgent = crowded || stats.out_of_space || gives_up;
-        let is_needless = !is_urgent && is_needlessly_long(&inner, &stats);
+        let pinning = if crowded || stats.out_of_space || gives_up {
+            stats.oldest_groups
+        } else {
+            Vec::new()
+        };
         for opened in inner.open_replicas() {
             metrics::set_replica(&opened.replica);
             let raw = opened.replica.parts.group.to_raw();
             let large = opened.replica.parts.log.bytes() > inner.tuning.log_bytes
                 // A new replica needs the log behind its snapshot. Without it, the copy would begin again.
                 && !copies::is_copying(&inner, &opened.replica);
-            let pins = stats.oldest_groups.contains(&raw);
-            if pins && is_urgent {
-                snapshot_and_purge(&opened, 0).await;
-            } else if large {
-                snapshot_and_purge(&opened, KEPT_ENTRIES).await;
-            } else if pins && is_needless {
-                shorten(&opened).await;
+            let pins = pinning.contains(&raw);
+            if large || pins {
+                snapshot_and_purge(&opened, if pins { 0 } else { KEPT_ENTRIES }).await;
             }
         }
         repair::start_due_repairs(&inner);
@@ -109,55 +107,6 @@ pub(crate) async fn limit_log(inner: Arc<Inner>) {
                 }
             }
         }
-    }
-}
-
-/// Whether the log is long although no replica needs its oldest segment. A snapshot reads a whole state, so it pays only
-/// for a log of half the states' size.
-fn is_needlessly_long(inner: &Inner, stats: &LogStats) -> bool {
-    let bytes = stats.segments.saturating_sub(1) as u64 * u64::from(inner.tuning.log.segment_bytes);
-    if bytes <= inner.tuning.log_bytes {
-        return false;
-    }
-    let mut state_bytes = 0;
-    for opened in inner.open_replicas() {
-        let replica = &opened.replica;
-        if !stats.oldest_groups.contains(&replica.parts.group.to_raw()) {
-            continue;
-        }
-        // Only the leader knows how far the others are.
-        let view = placement::view(inner, replica);
-        let current = if replica.role().is_ready_leader {
-            view.caught_up
-        } else {
-            view.answering
-        };
-        let state = replica.parts.store.current().stats();
-        // A damaged state may be rebuilt from its last snapshot and the log.
-        if state.damaged_reads > 0
-            || !current.is_superset(&view.voters)
-            || !current.is_superset(&view.learners)
-        {
-            return false;
-        }
-        state_bytes += state.disk_bytes;
-    }
-    bytes > state_bytes / 2
-}
-
-/// Takes a snapshot, or purges up to the last one as soon as each follower has that much.
-async fn shorten(opened: &OpenReplica) {
-    let (index, metrics) = (snapshot_index(opened), opened.replica.parts.raft.metrics());
-    let is_needed = metrics
-        .borrow_watched()
-        .replication
-        .iter()
-        .flatten()
-        .any(|(_, matched)| matched.is_none_or(|id| id.index < index));
-    if index <= purged_index(opened) {
-        snapshot(opened).await;
-    } else if !is_needed {
-        purge(opened, 0).await;
     }
 }
 
@@ -197,16 +146,6 @@ pub(crate) async fn snapshot_and_purge(opened: &OpenReplica, kept: u64) {
     purge(opened, kept).await;
 }
 
-fn purged_index(opened: &OpenReplica) -> u64 {
-    opened
-        .replica
-        .parts
-        .log
-        .state()
-        .purged
-        .map_or(0, |id| id.index)
-}
-
 fn snapshot_index(opened: &OpenReplica) -> u64 {
     let metrics = opened.replica.parts.raft.metrics();
     let last = metrics.borrow_watched().snapshot;
@@ -229,7 +168,8 @@ pub(super) async fn purge(opened: &OpenReplica, kept: u64) {
     // A leader postpones a purge of entries that it is sending. If it stops leading then, openraft does not resume the
     // purge, and ignores further requests for the same index. A full log gets no entry that would raise the index. A
     // request beyond the snapshot is never ignored, and openraft limits it to the snapshot.
-    if kept == 0 && upto > purged_index(opened) {
+    let purged = parts.log.state().purged.map_or(0, |id| id.index);
+    if kept == 0 && upto > purged {
         upto += 1;
     }
     if upto > 0 && parts.raft.trigger().purge_log(upto).await.is_err() {

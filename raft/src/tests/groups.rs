@@ -246,43 +246,12 @@ async fn quiet_groups_do_not_keep_the_log_of_a_busy_one_from_being_used_again() 
     cluster.tuning.log.segment_bytes = 256 << 10;
     cluster.tuning.log.max_segments = 96;
     cluster.start_and_elect().await;
-    // Without this node, only a crowded log is purged.
-    cluster.kill(NodeId(3), CrashKeeps::Everything).await;
     // This is half as much again as the log can hold. The other shard and the meta group have a few entries each, which
     // are the oldest of all.
     cluster.write(shard(1), 1, b"quiet").await;
     cluster.fill(0..3600, &[9; 10_000]).await;
     let replica = cluster.group(cluster.wait_for_leader(shard(1)).await, shard(1));
     assert_eq!(read(&*replica, 1).as_deref(), Some(&b"quiet"[..]));
-    cluster.stop_all().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_log_stays_long_only_while_a_replica_needs_it() {
-    let mut cluster = Cluster::new(19, 3, 2);
-    cluster.tuning.log_bytes = 256 << 10;
-    cluster.tuning.log.segment_bytes = 256 << 10;
-    cluster.tuning.log.max_segments = 96;
-    cluster.start_and_elect().await;
-    let away = NodeId(3);
-    cluster.kill(away, CrashKeeps::Everything).await;
-    cluster.write(shard(1), 1, b"quiet").await;
-    cluster.until_passed(Duration::from_secs(3)).await;
-    cluster.fill(0..200, &[9; 10_000]).await;
-    cluster.until_passed(Duration::from_secs(5)).await;
-    let segments = |cluster: &Cluster| {
-        [1, 2].map(|node| cluster.host(NodeId(node)).log_stats().unwrap().segments)
-    };
-    assert!(segments(&cluster).iter().all(|count| *count >= 8));
-    cluster.start(away).await.unwrap();
-    cluster.until_passed(Duration::from_secs(8)).await;
-    // A purge is written with the next batch.
-    cluster.write(shard(1), 2, b"next").await;
-    cluster
-        .until("the logs are short", |cluster| {
-            segments(cluster).iter().all(|count| *count < 8)
-        })
-        .await;
     cluster.stop_all().await;
 }
 
