@@ -57,7 +57,7 @@ backups: ## Try backups on a real S3 server, over 400 days and with each damage,
 	@$(if $(WEED),,[ -x .run/seaweedfs/bin/weed ] || micromamba create --yes --quiet --prefix $(CURDIR)/.run/seaweedfs --channel conda-forge seaweedfs)
 	WEED="$(or $(WEED),$(CURDIR)/.run/seaweedfs/bin/weed)" cargo test --workspace --all-features --test node -- --ignored --nocapture backup_service:: survivors::
 
-release: ## Build what operators run, target/guided/pspd: laid out by a load that it carries on this machine (about 40 minutes on two processors)
+release: ## Build what operators run, target/guided/pspd: laid out by a load that it carries on this machine (40 to 80 minutes on two processors)
 	@.ci/setup build
 	@deploy/build
 
@@ -148,7 +148,7 @@ bench-growth: ## Measure what sessions and shards cost as they become more: up t
 	@.ci/build release --bin pspd --bin bench-growth
 	target/release/bench-growth
 
-bench-peers: ## Measure ours beside etcd, NATS, Redis, PostgreSQL and nginx, in turns, alone on the machine (QUICK=1 is no figure)
+bench-peers: ## Measure ours beside etcd, NATS, Redis, Valkey, PostgreSQL and nginx, in turns, alone on the machine (QUICK=1 is no figure)
 	@.ci/setup build
 	@benches/peers/install
 	@.ci/build release --bin bench-peers $(if $(QUICK),--bin pspd)
