@@ -73,7 +73,10 @@ impl System {
         match self {
             Self::Psp | Self::PspAtLeaders | Self::Etcd | Self::Nats => true,
             // These setups have no automatic failover.
-            Self::Redis | Self::Valkey | Self::Postgres => !case.kills(),
+            Self::Redis | Self::Postgres => !case.kills(),
+            // Nor has Valkey. Its `WAITAOF` takes up to a second unless another write follows, so a single client needs
+            // over ten minutes to store the keys.
+            Self::Valkey => !case.kills() && case.clients > 1,
             Self::PspNoSkip => case.mix == Some(Mix::Users),
             // It only serves files.
             Self::Nginx => matches!(case.name, "reads-c64" | "loads-64k"),
@@ -235,6 +238,17 @@ mod tests {
             assert_eq!(system.name().parse(), Ok(system));
         }
         assert!("mysql".parse::<System>().is_err());
+    }
+
+    #[test]
+    fn valkey_gets_no_load_of_a_single_client() {
+        let supports = |name| {
+            let case = CASES.iter().find(|case| case.name == name);
+            System::Valkey.supports(case.expect("a load"))
+        };
+        assert!(!supports("writes-c1"));
+        assert!(supports("writes-c16") && supports("users"));
+        assert!(!supports("kill"));
     }
 
     #[test]
