@@ -19,7 +19,8 @@ const MIN_COMPRESSED_BYTES: usize = 128;
 /// 4 KiB becomes 2.8 instead of 2.4 times smaller.
 const MAX_WITH_DICTIONARY_BYTES: usize = 32 * 1024;
 /// The fastest level that compresses JSON well enough. Level -1 saves 2 % of a write of 4 KiB, for 19 % more bytes. At
-/// 64 KiB, the levels -5, -1 and 3 each cost 7 to 11 % more.
+/// 64 KiB, the levels -5, -1 and 3 each cost 7 to 11 % more. Level 3 makes large logins no smaller; level 6 saves 4 to
+/// 7 % of their bytes, in four to six times the time.
 const ZSTD_LEVEL: i32 = 1;
 /// With the dictionary, each of zstd's two hash tables has 2^12 entries (16 KiB). The level's larger tables leave the
 /// processor's cache between writes, and save less than 1 % of the bytes. Readers do not depend on this.
