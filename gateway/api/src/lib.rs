@@ -6,7 +6,6 @@
 pub mod activity;
 pub mod admin;
 pub mod backups;
-pub mod credentials;
 pub mod document;
 pub mod entries;
 pub mod error;

@@ -53,7 +53,6 @@ impl Setup {
             http: any,
             admin: any,
             public_port: None,
-            changes_need_key: false,
             tls,
             limits,
         };

@@ -21,7 +21,6 @@ use tokio_util::task::TaskTracker;
 use super::address::Addresses;
 use super::compact::Compactor;
 use super::config::{AttachedService, FirstNodes, Tuning};
-use super::credentials::Credentials;
 use super::departure::Departures;
 use super::health::{Health, LATE_PERCENT};
 use super::hello::Program;
@@ -46,6 +45,7 @@ use crate::replica_server::ReplicaServer;
 use crate::shard::EventSink;
 use crate::sleep::SleepWatch;
 use crate::transport::Transport;
+use crate::transport::ca::Authority;
 use crate::watch;
 
 /// A replica that is open.
@@ -140,7 +140,8 @@ pub(crate) struct Inner {
     pub(crate) translate: BTreeMap<String, String>,
     pub(crate) addresses: Addresses,
     pub(crate) tuning: Tuning,
-    pub(crate) credentials: Credentials,
+    /// The cluster's certificate authority. `None` on nodes that do not have its key, and so cannot admit others.
+    pub(crate) authority: Option<Arc<Authority>>,
     /// `None` once the host has stopped.
     pub(crate) log: Mutex<Option<LogEngine>>,
     pub(crate) space: Arc<DiskSpace>,

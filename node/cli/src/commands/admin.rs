@@ -32,26 +32,13 @@ pub(super) async fn status(
     servers: &Http,
     dev: Option<&DevFile>,
     output: Output,
-    check: bool,
 ) -> Result<(), Problem> {
     let whole = cluster_status(servers).await?;
-    print_status(&whole, dev, output)?;
-    if check {
-        super::health_check::check(servers, &whole).await?;
-    }
-    Ok(())
-}
-
-fn print_status(
-    whole: &ClusterStatus,
-    dev: Option<&DevFile>,
-    output: Output,
-) -> Result<(), Problem> {
-    let positions = dev_positions(whole, dev);
+    let positions = dev_positions(&whole, dev);
     if output == Output::Table {
-        return print(&tables(whole, &positions));
+        return print(&tables(&whole, &positions));
     }
-    let mut status = to_json(whole);
+    let mut status = to_json(&whole);
     for (at, position) in positions.iter().enumerate() {
         if let Some(position) = position {
             status["nodes"][at]["devNode"] = to_json(position);
@@ -75,9 +62,7 @@ fn dev_positions(whole: &ClusterStatus, dev: Option<&DevFile>) -> Vec<Option<u16
 pub(super) async fn scrub(servers: &Http, output: Option<Output>) -> Result<(), Problem> {
     let whole = cluster_status(servers).await?;
     for node in present_nodes(&whole) {
-        let Some(report) = begin(servers, node, SCRUB).await? else {
-            continue;
-        };
+        let report = report_of(servers, &node.admin, Method::POST, SCRUB).await?;
         print_report(node.id, report, output)?;
     }
     Ok(())
@@ -89,9 +74,7 @@ pub(super) async fn compact(servers: &Http, output: Option<Output>) -> Result<()
     let whole = cluster_status(servers).await?;
     for node in present_nodes(&whole) {
         progress::say(&format!("compacting node {}", node.id));
-        let Some(begun) = begin(servers, node, COMPACT).await? else {
-            continue;
-        };
+        let begun = report_of(servers, &node.admin, Method::POST, COMPACT).await?;
         let begun: CompactStatus = typed(&begun)?;
         let mut idle = 0;
         let report = loop {
@@ -122,32 +105,6 @@ fn present_nodes(whole: &ClusterStatus) -> impl Iterator<Item = &NodeStatus> {
     }
     let nodes = whole.nodes.iter();
     nodes.filter(|node| !node.lost && !node.admin.is_empty())
-}
-
-/// Starts a scrub or a compaction. An edge does not get the operator's key: `None` if it insists on it.
-async fn begin(servers: &Http, node: &NodeStatus, path: &str) -> Result<Option<Value>, Problem> {
-    if node.role != client::EDGE {
-        return report_of(servers, &node.admin, Method::POST, path)
-            .await
-            .map(Some);
-    }
-    match report_of(
-        &servers.clone().with_key_for_changes(None),
-        &node.admin,
-        Method::POST,
-        path,
-    )
-    .await
-    {
-        Err(problem) if problem.exit() == Exit::Refused => {
-            console::note(&format!(
-                "node {} is an edge that takes no changes, and is left out",
-                node.id
-            ));
-            Ok(None)
-        }
-        begun => begun.map(Some),
-    }
 }
 
 async fn report_of(

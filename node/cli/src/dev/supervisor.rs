@@ -297,10 +297,7 @@ impl Supervisor {
     }
 
     fn client(&self) -> Http {
-        self.http
-            .clone()
-            .with_servers(self.admin_urls())
-            .with_key_for_changes(cluster::operator_key(&self.layout).ok())
+        self.http.clone().with_servers(self.admin_urls())
     }
 
     fn fetch_token(&mut self, node: u16) {
