@@ -74,8 +74,8 @@ impl System {
             Self::Psp | Self::PspAtLeaders | Self::Etcd | Self::Nats => true,
             // These setups have no automatic failover.
             Self::Redis | Self::Postgres => !case.kills(),
-            // Nor has Valkey. Its `WAITAOF` takes up to a second unless another write follows, so a single client needs
-            // over ten minutes to store the keys.
+            // Valkey has no automatic failover either. Its `WAITAOF` takes up to a second unless another write follows,
+            // so a single client needs over ten minutes to store the keys.
             Self::Valkey => !case.kills() && case.clients > 1,
             Self::PspNoSkip => case.mix == Some(Mix::Users),
             // It only serves files.
