@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use model::id::{GroupId, NodeId};
+use model::leadership::leader_order;
 use model::state::Key;
 use storage::disk::CrashKeeps;
 use tokio::time::Instant;
@@ -63,6 +64,16 @@ async fn scrub_until(cluster: &Cluster, node: NodeId, is_reached: fn(ScrubReport
 async fn until_purged(cluster: &Cluster, node: NodeId, index: u64) {
     let is_done = |cluster: &Cluster| is_purged(cluster, node, index);
     cluster.until("its log is purged", is_done).await;
+}
+
+/// Waits until a node's snapshot has all that is applied. Before that, a newer one may take its place.
+async fn until_last_snapshot(cluster: &Cluster, node: NodeId) {
+    let has_all = |cluster: &Cluster| {
+        let status = cluster.host(node).status();
+        let mut groups = status.groups.iter();
+        groups.any(|it| it.group == shard(0).to_string() && it.snapshot_index == it.applied_index)
+    };
+    cluster.until("its snapshot has all", has_all).await;
 }
 
 fn damage(cluster: &Cluster, node: NodeId, key: &Key) {
@@ -255,11 +266,20 @@ async fn a_scrub_finds_damage_that_no_request_reads() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_snapshot_of_a_leader_is_replaced_and_harms_no_follower() {
     let mut cluster = filled(49, Some(16 << 10)).await;
+    // A transfer to the preferred leader would add an entry, and with it a new snapshot.
+    let is_preferred = |cluster: &Cluster| {
+        let order = leader_order(shard(0), &cluster.running());
+        cluster.leader(shard(0)) == order.first().copied()
+    };
+    cluster
+        .until("the preferred node leads", is_preferred)
+        .await;
     let leader = cluster.wait_for_leader(shard(0)).await;
     let behind = others(leader)[0];
     cluster.kill(behind, CrashKeeps::Everything).await;
     cluster.fill(FILLED..200, &[9; BYTES]).await;
     until_purged(&cluster, leader, 180).await;
+    until_last_snapshot(&cluster, leader).await;
     let disk = cluster.state_disk(leader);
     assert!(disk.damage_snapshot(shard(0).to_raw()));
     cluster.start(behind).await.unwrap();
@@ -277,14 +297,7 @@ async fn no_snapshot_takes_the_place_of_a_damaged_one_from_a_damaged_state() {
     for other in others(damaged) {
         cluster.kill(other, CrashKeeps::Everything).await;
     }
-    cluster
-        .until("all that is applied is in a snapshot", |cluster| {
-            let status = cluster.host(damaged).status();
-            let mut groups = status.groups.iter();
-            groups
-                .any(|it| it.group == shard(0).to_string() && it.snapshot_index == it.applied_index)
-        })
-        .await;
+    until_last_snapshot(&cluster, damaged).await;
     let disk = cluster.state_disk(damaged);
     let before = disk.snapshot(shard(0).to_raw());
     damage(&cluster, damaged, &Key::Chunk(chunk(3)));
