@@ -1,7 +1,7 @@
 # What a person types. Each target first installs what a fresh Debian machine with Rust lacks, and says so.
 
 .DEFAULT_GOAL := help
-.PHONY: help run test full console compatibility billing backups release dist deb deb-test fmt lint docs chaos soak upgrade mutants fuzz figures kubernetes million bench bench-growth bench-peers
+.PHONY: help run test full console compatibility billing backups release dist deb deb-test image-test fmt lint docs chaos soak upgrade mutants fuzz figures kubernetes million bench bench-growth bench-peers
 
 # Debian's ccache, if it is installed.
 export PATH := /usr/lib/ccache:$(PATH)
@@ -74,6 +74,9 @@ deb-test: ## Install, run, upgrade and remove a package under systemd in a conta
 	$(BUILD_TESTED)
 	@WITH_TEST_HOOKS=1 deploy/debian/build $(TESTED) --fast --output .run/deb/test.deb
 	@deploy/debian/test .run/deb/test.deb
+
+image-test: ## Build the container image with buildah, and run three nodes from it as the chart would, as root (PSPD=path skips compiling in the image)
+	@deploy/docker/test $(if $(PSPD),"$(PSPD)")
 
 fmt: ## Format the code
 	cargo fmt --all

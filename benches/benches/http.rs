@@ -188,6 +188,7 @@ async fn start(body: &bytes::Bytes) -> Gateway {
         http: any,
         admin: any,
         public_port: None,
+        changes_need_key: false,
         tls: None,
         limits: LimitsConfig::default(),
     };

@@ -1,4 +1,4 @@
-"""Compares the invoices of real pspd processes with what the documentation says. See docs/testing.md."""
+"""Compares the invoices of real pspd processes with what the documentation says. See README.md."""
 
 import argparse
 import random

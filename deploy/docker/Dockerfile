@@ -3,19 +3,25 @@
 #                           FOLDER has `pspd`, for example from `make release`, built for Debian 12 or older.
 # Runs with a configuration at /etc/pspd/pspd.toml, secrets that the user 10001 can read, and a volume at /var/lib/pspd.
 
-FROM rust:1.95.0-slim-bookworm AS build
+# Both are Debian 12. The first has the Rust of rust-toolchain.toml. `bases` makes both without a registry.
+ARG BUILD_IMAGE=rust:1.95.0-slim-bookworm
+ARG RUNTIME_IMAGE=debian:12.12-slim
+
+FROM ${BUILD_IMAGE} AS source
 RUN apt-get update \
- && apt-get install -y --no-install-recommends g++ libclang-dev make \
+ && apt-get install -y --no-install-recommends ca-certificates g++ libclang-dev make \
  && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
+
+FROM source AS build
 RUN .ci/build release --bin pspd
 
 # `--build-context program=FOLDER` takes the place of this stage, and nothing is compiled.
 FROM scratch AS program
 COPY --from=build /src/target/release/pspd /pspd
 
-FROM debian:12.12-slim
+FROM ${RUNTIME_IMAGE}
 # The scripts of the Helm chart use curl, jq and openssl.
 RUN apt-get update \
  && apt-get install -y --no-install-recommends ca-certificates curl jq libstdc++6 openssl \
@@ -23,7 +29,7 @@ RUN apt-get update \
  && groupadd --gid 10001 pspd \
  && useradd --uid 10001 --gid 10001 --home-dir /var/lib/pspd --shell /usr/sbin/nologin --no-create-home pspd \
  && install -d -o pspd -g pspd -m 0700 /var/lib/pspd
-COPY --from=program /pspd /usr/local/bin/pspd
+COPY --from=program --chmod=0755 /pspd /usr/local/bin/pspd
 USER 10001:10001
 # RocksDB's threads would each get an arena of the C library and keep it.
 ENV MALLOC_ARENA_MAX=2

@@ -16,4 +16,6 @@ scrape_configs:
           - 10.0.0.2:7400
           - 10.0.0.3:7400
         labels:
+          # Tells apart the clusters that share this Prometheus.
+          psp_cluster: production
           region: frankfurt

@@ -5,8 +5,8 @@
 //!
 //! - `/readyz` is 503 only if another node would serve better: this one starts, drains, has an unhealthy disk or clock,
 //!   or is cut off alone. Problems that all nodes share are in its body.
-//! - Requests about tenants and backups need the operator's key, which is checked before the body is read. All other
-//!   requests need no key.
+//! - Requests about tenants and backups need the operator's key, which is checked before the body is read. With
+//!   `admin.require_key`, so does every change.
 //! - No secret is shown, except a new API key to its creator.
 //! - No web page but the signed-in console can change anything: other changes with an `Origin` header are refused.
 
@@ -41,7 +41,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::app::App;
-use crate::auth::unauthorized;
+use crate::auth::{unauthorized, unauthorized_because};
 use crate::call::is_from_console;
 use crate::console::{self, Audience, PublicCall, cookie};
 use crate::error::{ApiError, Code};
@@ -160,6 +160,7 @@ pub trait AdminHooks: Send + Sync + 'static {
 pub(crate) struct Admin {
     pub(crate) app: Arc<App>,
     pub(crate) hooks: Arc<dyn AdminHooks>,
+    pub(crate) changes_need_key: bool,
     /// Ends the listener. It is cancelled after the gateway has drained, because `/readyz` says `draining` until then.
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
@@ -219,11 +220,11 @@ impl Admin {
 
     /// Checks a request's key or cookie, and its origin.
     fn authorize(&self, parts: &Parts, is_protected: bool) -> Result<(), ApiError> {
-        let (path, headers, auth) = (parts.uri.path(), &parts.headers, &self.app.auth);
+        let (path, headers, keys) = (parts.uri.path(), &parts.headers, &self.app.operator_keys);
         let is_change = !is_read(&parts.method) && path.starts_with(PREFIX);
         if is_from_console(headers) {
             let key = cookie::key(&self.app, Audience::Operator, headers)?;
-            if !auth.is_operator_key(key.expose_secret().as_bytes()) {
+            if !keys.contains(key.expose_secret().as_bytes()) {
                 return Err(unauthorized());
             }
             if is_change || is_protected {
@@ -234,8 +235,11 @@ impl Admin {
         } else if is_change && headers.contains_key(header::ORIGIN) {
             let why = "The admin listener takes no changes from web pages: send no Origin header";
             return Err(ApiError::new(Code::Forbidden, why));
-        } else if is_protected && !auth.is_operator(headers) {
+        } else if is_protected && !keys.is_in(headers) {
             return Err(unauthorized());
+        } else if is_change && self.changes_need_key && !keys.is_in(headers) {
+            let why = "This node takes changes only with the operator's key (admin.require_key): use --operator-key-file or PSP_OPERATOR_KEY";
+            return Err(unauthorized_because(why));
         }
         Ok(())
     }

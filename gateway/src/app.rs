@@ -12,6 +12,7 @@ use interface::{RegionOutages, Sessions, UseKind};
 use model::id::{SessionId, SessionKey};
 use model::tenant::service::Tenancy;
 use model::time::{Clock, UnixMillis};
+use parking_lot::RwLock;
 use secrecy::SecretString;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -33,7 +34,9 @@ use crate::identity_provider::IdentityProvider;
 use crate::limits::{Admission, ConnectionLimit};
 use crate::log_limit::LogLimit;
 use crate::metrics::Metrics;
+use crate::operator_keys::OperatorKeys;
 use crate::sealed::Sealer;
+use crate::secret_ring::SecretRing;
 use crate::streams::Streams;
 use crate::tenancy::{AuditedAdmin, Denials};
 use crate::token::Tokens;
@@ -49,9 +52,10 @@ pub(crate) struct App {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) limits: LimitsConfig,
     pub(crate) auth: Authenticator,
-    pub(crate) tokens: Tokens,
-    pub(crate) sealer: Sealer,
-    pub(crate) signer: Arc<Signer>,
+    pub(crate) operator_keys: OperatorKeys,
+    pub(crate) tokens: SecretRing<Tokens>,
+    pub(crate) sealer: SecretRing<Sealer>,
+    pub(crate) signer: RwLock<Arc<Signer>>,
     pub(crate) admission: Admission,
     pub(crate) metrics: Metrics,
     pub(crate) call_counts: UnreportedCalls,
@@ -102,7 +106,8 @@ impl App {
             timeout: limits.request_timeout,
         };
         Self {
-            auth: Authenticator::new(&secrets.api_key, secrets.operator_key.as_ref()),
+            auth: Authenticator::new(&secrets.api_key),
+            operator_keys: OperatorKeys::new(secrets.operator_key.as_slice()),
             call_limits: CallLimits::new(&limits, ledger),
             address_rates: RateLimiter::default(),
             streams: Streams::default(),
@@ -111,9 +116,9 @@ impl App {
             denials: Denials::default(),
             refusals: LogLimit::default(),
             tenancy,
-            tokens: Tokens::new(&secrets.cluster),
-            sealer: Sealer::new(&secrets.cluster),
-            signer: Arc::new(Signer::new(&secrets.cluster)),
+            tokens: SecretRing::new(Tokens::new(&secrets.cluster)),
+            sealer: SecretRing::new(Sealer::new(&secrets.cluster)),
+            signer: RwLock::new(Arc::new(Signer::new(&secrets.cluster))),
             admission: Admission::new(&limits),
             metrics,
             call_counts: UnreportedCalls::default(),

@@ -185,13 +185,12 @@ impl Identity {
     }
 }
 
-/// Authenticates requests. Has the hashes of the keys in the configuration.
+/// Authenticates requests. Has the hash of the API key in the configuration.
 pub struct Authenticator {
-    /// A random key of this process, under which the two hashes are made.
+    /// A random key of this process, under which the hash is made.
     hash_key: [u8; 32],
     /// The key of the cluster's own tenant.
     own: blake3::Hash,
-    operator: Option<blake3::Hash>,
     /// The caller with the key of the cluster's own tenant.
     owner: RwLock<Identity>,
 }
@@ -205,10 +204,10 @@ enum KeyError {
 }
 
 impl Authenticator {
-    /// Takes the key of the cluster's own tenant, and the operator's. They are hashed under a random key of this
+    /// Takes the key of the cluster's own tenant. It is hashed under a random key of this
     /// process, so that the time of a comparison tells nothing.
     #[must_use]
-    pub fn new(own: &SecretString, operator: Option<&SecretString>) -> Self {
+    pub fn new(own: &SecretString) -> Self {
         let hash_key = rand::random();
         let hash = |key: &SecretString| {
             let key = key.expose_secret().as_bytes();
@@ -218,7 +217,6 @@ impl Authenticator {
         let access = KeyAccess::unlimited(TenantId::DEFAULT, CONFIGURED_KEY, Role::Owner);
         Self {
             own: hash(own).unwrap_or_else(|| blake3::Hash::from_bytes(rand::random())),
-            operator: operator.and_then(hash),
             hash_key,
             owner: RwLock::new(Identity {
                 tenant: TenantId::DEFAULT,
@@ -226,20 +224,6 @@ impl Authenticator {
                 access: Arc::new(access),
             }),
         }
-    }
-
-    /// Whether a request to the admin listener has the operator's key.
-    #[must_use]
-    pub fn is_operator(&self, headers: &HeaderMap) -> bool {
-        let values = headers.get_all(header::AUTHORIZATION).iter();
-        let mut keys = values.filter_map(scheme_and_credential);
-        keys.any(|(scheme, key)| {
-            scheme.eq_ignore_ascii_case(b"bearer") && self.is_operator_key(key)
-        })
-    }
-
-    pub(crate) fn is_operator_key(&self, key: &[u8]) -> bool {
-        Some(blake3::keyed_hash(&self.hash_key, key)) == self.operator
     }
 
     /// Authenticates a request with the keys that this node has.
@@ -395,7 +379,7 @@ fn with_challenge(error: ApiError) -> ApiError {
 }
 
 /// Splits a value of `Authorization` into scheme and credential.
-fn scheme_and_credential(value: &HeaderValue) -> Option<(&[u8], &[u8])> {
+pub(crate) fn scheme_and_credential(value: &HeaderValue) -> Option<(&[u8], &[u8])> {
     let value = value.as_bytes().trim_ascii();
     let space = value.iter().position(|byte| *byte == b' ')?;
     let (scheme, credential) = value.split_at(space);
@@ -432,7 +416,7 @@ mod tests {
     use super::*;
 
     fn with(role: Role) -> Identity {
-        let owner = Authenticator::new(&"key".into(), None).owner(Retention::NONE);
+        let owner = Authenticator::new(&"key".into()).owner(Retention::NONE);
         let access = KeyAccess {
             role,
             ..KeyAccess::clone(&owner.access)
@@ -445,7 +429,7 @@ mod tests {
 
     #[test]
     fn the_configured_key_follows_the_retention_of_its_tenant() {
-        let auth = Authenticator::new(&"key".into(), None);
+        let auth = Authenticator::new(&"key".into());
         for revisions in [None, Some(5), Some(5), None] {
             let retention = Retention {
                 revisions,
@@ -468,29 +452,5 @@ mod tests {
         assert_eq!(permitted(Role::Owner), [true, true, true]);
         let refused = with(Role::Reader).permits(Permission::Write);
         assert_eq!(refused.expect_err("refused").code(), Code::Forbidden);
-    }
-
-    #[test]
-    fn only_the_operators_key_is_the_operators() {
-        let headers = |text: &str| {
-            let value = HeaderValue::from_str(text).expect("a header value");
-            HeaderMap::from_iter([(header::AUTHORIZATION, value)])
-        };
-        let auth = Authenticator::new(&"tenant".into(), Some(&"operator".into()));
-        assert!(auth.is_operator(&headers("Bearer operator")));
-        for wrong in [
-            "Bearer tenant",
-            "Bearer ",
-            "Bearer",
-            "operator",
-            "Basic operator",
-        ] {
-            assert!(!auth.is_operator(&headers(wrong)), "{wrong}");
-        }
-        for none in [None, Some("".into())] {
-            let auth = Authenticator::new(&"tenant".into(), none.as_ref());
-            assert!(!auth.is_operator(&headers("Bearer ")));
-            assert!(!auth.is_operator(&HeaderMap::new()));
-        }
     }
 }

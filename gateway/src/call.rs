@@ -277,6 +277,7 @@ impl Call {
         let text = self
             .app
             .tokens
+            .current()
             .seal(self.caller.tenant, &seen.with(session, version));
         HeaderValue::from_str(&text).expect("base64 is a header value")
     }

@@ -21,6 +21,8 @@ pub struct GatewayConfig {
     /// Address of the admin listener (`/livez`, `/readyz`, `/metrics`, `/admin/v1/*`). It speaks plain HTTP/1.1, and
     /// parts of it need no key: only the operator's network may reach it.
     pub admin: SocketAddr,
+    /// Whether every change on the admin listener needs the operator's key.
+    pub changes_need_key: bool,
     /// Certificate of the listener for clients. Without one it speaks plain HTTP/1.1 and HTTP/2 (by prior knowledge),
     /// and no HTTP/3.
     pub tls: Option<TlsConfig>,
@@ -37,6 +39,7 @@ impl Default for GatewayConfig {
             admin: SocketAddr::from((Ipv4Addr::LOCALHOST, 4200)),
             tls: None,
             public_port: None,
+            changes_need_key: false,
             limits: LimitsConfig::default(),
         }
     }

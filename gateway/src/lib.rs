@@ -31,6 +31,7 @@ mod call;
 pub mod config;
 mod console;
 mod cors;
+mod credentials;
 mod discard;
 pub mod error;
 pub mod etag;
@@ -49,12 +50,14 @@ mod media;
 mod metrics;
 pub mod negotiate;
 mod operator;
+mod operator_keys;
 pub mod path;
 pub mod query;
 mod refused_events;
 mod respond;
 pub mod routes;
 mod sealed;
+mod secret_ring;
 mod server;
 mod streams;
 mod tenancy;
@@ -81,6 +84,7 @@ use tokio_util::task::TaskTracker;
 
 pub use crate::admin::{AdminHooks, AdminReply, AdminRequest, ByteStream};
 pub use crate::config::{GatewayConfig, LimitsConfig, Secrets, TlsConfig};
+pub use crate::credentials::{ClusterSecrets, Credentials};
 pub use crate::export::{InvalidWebhookSecret, WebhookSigner, event_of};
 pub use crate::identity_provider::{IdentityProvider, SsoAttempt, SsoError};
 pub use crate::tls::TlsError;
@@ -186,6 +190,7 @@ impl Gateway {
             let admin = Admin {
                 app: Arc::clone(&app),
                 hooks,
+                changes_need_key: config.changes_need_key,
                 stop: CancellationToken::new(),
                 tasks: TaskTracker::new(),
             };
@@ -223,6 +228,12 @@ impl Gateway {
     /// Sets the check of new webhook endpoints' addresses, once. Before, their registration answers 503.
     pub fn set_address_check(&self, check: Arc<dyn webhooks::AddressCheck>) {
         self.app.address_check.get_or_init(|| check);
+    }
+
+    /// The handle that replaces the secrets of the start.
+    #[must_use]
+    pub fn credentials(&self) -> Credentials {
+        Credentials(Arc::clone(&self.app))
     }
 
     /// Turns single sign-on on, once.

@@ -1,5 +1,6 @@
 //! The node's part in the scheduled backups (`backup::schedule`): a thread that runs them, their status, and their metrics.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use client::Http;
 use environment::config::Config;
 use environment::console;
 use environment::exit::{Exit, OrProblem as _, Problem};
-use environment::secrets::read_api_key;
+use environment::secrets::read_operator_keys;
 use jiff::Timestamp;
 use metrics::gauge;
 use model::codec::Blob;
@@ -42,6 +43,7 @@ pub(crate) struct ScheduledBackups {
     clock: Arc<dyn Clock>,
     /// `None` if this node runs no backups.
     job: Option<Job>,
+    operator_key: Option<PathBuf>,
     /// When the first backup became due, as far as this node knows.
     started: i64,
     problem: Mutex<Option<String>>,
@@ -60,7 +62,9 @@ impl ScheduledBackups {
             &config.secrets.operator_key,
             crate::join::needs_master_key(config),
         ) {
-            let key = read_api_key(key).or_problem(Exit::Config, || "cannot read a secret")?;
+            let key = read_operator_keys(key)
+                .or_problem(Exit::Config, || "cannot read a secret")?
+                .swap_remove(0);
             // A listener on all addresses is on loopback too.
             let own = format!("http://{}", config.listen.admin)
                 .replace("//0.0.0.0", "//127.0.0.1")
@@ -78,6 +82,7 @@ impl ScheduledBackups {
             service,
             clock,
             job,
+            operator_key: config.secrets.operator_key.clone(),
             problem: Mutex::default(),
         })
     }
@@ -129,12 +134,17 @@ impl ScheduledBackups {
     }
 
     async fn schedule(&self, job: Job) {
+        let servers = job.servers.clone();
         let mut scheduler = Scheduler::new(job);
         loop {
             sleep(TICK).await;
             // An old copy of the shared state may lack the place's id.
             if self.service.tenancy().copy_age().is_none() {
                 continue;
+            }
+            // The task `credentials` reports a file that cannot be read.
+            if let Some(Ok(mut keys)) = self.operator_key.as_deref().map(read_operator_keys) {
+                scheduler.set_servers(servers.clone().with_key(keys.swap_remove(0)));
             }
             let ticked = scheduler.tick(self).await;
             self.set_problem(ticked.as_ref().err().map(describe));

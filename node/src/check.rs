@@ -1,4 +1,4 @@
-//! `pspd serve --check`: finds what would keep `pspd serve` from starting.
+//! `pspd serve --check`: finds what would keep `pspd serve` from starting, and the [`mistakes`] of which it would warn.
 //!
 //! It reads the configuration, secrets and certificates. It opens no port and no data folder, contacts no other node,
 //! and runs no program. So only a real start shows whether an address is free and whether `secrets.master_key_command`
@@ -8,7 +8,7 @@ use gateway::TlsConfig;
 use model::id::NodeId;
 use raft::transport::ca::Identity;
 
-use crate::{join, serve, telemetry, usage_sink};
+use crate::{credentials, join, mistakes, serve, telemetry, usage_sink};
 use environment::config::Config;
 use environment::exit::{Exit, OrProblem as _, Problem};
 use environment::secrets::{read_master_keys, read_token};
@@ -36,7 +36,15 @@ pub(crate) fn check(config: &Config) -> Result<(), Problem> {
         });
         checked.or_problem(Exit::Config, || "cannot use the certificate for clients")?;
     }
-    identity(config).map(drop)
+    if identity(config)?.is_some() {
+        credentials::authority(config)?;
+    }
+    let found = mistakes::find(config);
+    if found.is_empty() {
+        Ok(())
+    } else {
+        Err(Problem::new(Exit::Config, found.join("; ")))
+    }
 }
 
 /// The node's id, or `None` if the node would join first.
@@ -70,8 +78,10 @@ mod tests {
     use raft::transport::ca::{Authority, Validity};
 
     use super::*;
+    use environment::clock::SystemClock;
     use environment::config::Source;
     use environment::secrets::{make_api_key, write_private};
+    use model::time::Clock as _;
 
     /// The configuration of a node that could start.
     fn source(folder: &Path) -> Source {
@@ -80,14 +90,16 @@ mod tests {
             write_private(&folder.join(name), key.as_bytes()).unwrap();
         }
         make_api_key(&folder.join("api-key")).unwrap();
-        let authority = Authority::create("test".parse().unwrap(), 1_800_000_000).unwrap();
-        let validity = Validity {
-            now: 1_800_000_000,
-            days: 30,
-        };
-        fs::create_dir(folder.join("identity")).unwrap();
-        let identity = authority.identity(NodeId(1), validity).unwrap();
-        identity.save(&folder.join("identity")).unwrap();
+        let now = SystemClock.now().0 / 1000 - 10 * 86_400;
+        let authority = Authority::create("test".parse().unwrap(), now).unwrap();
+        for (name, days) in [("identity", 30), ("expired", 1)] {
+            fs::create_dir(folder.join(name)).unwrap();
+            authority
+                .identity(NodeId(1), Validity { now, days })
+                .unwrap()
+                .save(&folder.join(name))
+                .unwrap();
+        }
         let file = folder.join("pspd.toml");
         let text = r#"
             data = "data"
@@ -135,6 +147,33 @@ mod tests {
         ] {
             let problem = checked(&[wrong]).expect_err(wrong);
             assert_eq!(problem.exit(), Exit::Config, "{wrong}");
+        }
+        for (settings, cause) in [
+            ("secrets.identity=expired", "node.crt has expired"),
+            (
+                "secrets.tls_certificate=expired/node.crt secrets.tls_key=expired/node.key",
+                "has expired",
+            ),
+            ("secrets.operator_key=api-key", "the same key"),
+            ("admin.require_key=true", "needs secrets.operator_key"),
+            (
+                "scale.provider=exec scale.max_nodes=5 scale.command=['/nonexistent']",
+                "no program",
+            ),
+            ("advertise.peer=node-1", "a host and a port"),
+            ("advertise.peer=fd00::1", "a host and a port"),
+            ("advertise.peer=fd00::1:7500", "a host and a port"),
+            ("advertise.peer=0.0.0.0:7500", "a host and a port"),
+            ("advertise.admin=node-1:7400", "use a URL"),
+        ] {
+            let problem = checked(&settings.split(' ').collect::<Vec<_>>()).expect_err(settings);
+            assert!(problem.to_string().contains(cause), "{settings}: {problem}");
+        }
+        for right in [
+            "advertise.peer=node-1.example:7500",
+            "advertise.peer='[fd00::1]:7500'",
+        ] {
+            checked(&[right]).unwrap();
         }
         // A zone may have a number as its name, and sizes may have units.
         checked(&["cluster.zone=1", "gateway.body_bytes=256MiB"]).unwrap();

@@ -2,9 +2,12 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use api::admin::JoinToken;
 use api::backups::{BackupStatus, Compared};
+use api::credentials::{ClusterCredentials, JoinTokens, ListedJoinToken};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream;
@@ -17,12 +20,13 @@ use model::placement;
 use model::shard::AuditEvent;
 use model::status::{ClusterStatus, MasterKeyStatus, RegionRequest, RegionsReport, StateHashes};
 use model::tenant::service::Tenancy as _;
-use raft::host::{ClusterChangeError, CompactReport, Host, ScrubReport};
-use service::{Export, Service};
+use raft::host::{ClusterChangeError, CompactReport, Host, ScrubReport, ValidToken};
+use service::{Export, KeyRing, Service};
 use tokio::time::{Instant, timeout};
 
 use crate::admin::{AdminApi, AdminError, TokenTerms};
 use crate::backups::ScheduledBackups;
+use crate::{credentials, removal};
 
 /// For how long after its start a node reports `starting` because it has not learned how old its API keys are. If no
 /// node knows that for so long, another node would serve clients no better.
@@ -37,6 +41,12 @@ pub(crate) struct HostAdmin {
     backups: Arc<ScheduledBackups>,
     /// When the node started.
     since: Instant,
+    /// `None` on an edge.
+    master_keys: Option<KeyRing>,
+    /// Whether most other nodes have another cluster secret.
+    secret_differs: Arc<AtomicBool>,
+    /// Held during a removal, so that the next one is checked against its result.
+    removing: tokio::sync::Mutex<()>,
 }
 
 impl HostAdmin {
@@ -44,6 +54,8 @@ impl HostAdmin {
         host: Arc<Host>,
         service: Arc<Service>,
         backups: Arc<ScheduledBackups>,
+        master_keys: Option<KeyRing>,
+        secret_differs: Arc<AtomicBool>,
     ) -> Self {
         let since = Instant::now();
         Self {
@@ -51,13 +63,19 @@ impl HostAdmin {
             service,
             backups,
             since,
+            master_keys,
+            secret_differs,
+            removing: tokio::sync::Mutex::default(),
         }
     }
 
     /// Whether the node started a short time ago and still refuses all API keys, because it does not know yet whether
-    /// its copy of them is complete.
+    /// its copy of them is complete. The same while it has not compared its master key.
     fn knows_no_key(&self) -> bool {
-        self.since.elapsed() < KEY_AGE_GRACE && self.service.tenancy().copy_age().is_none()
+        let is_unchecked = |keys: &KeyRing| !keys.is_confirmed() && !keys.lacks_cluster_key();
+        self.since.elapsed() < KEY_AGE_GRACE
+            && (self.service.tenancy().copy_age().is_none()
+                || self.master_keys.as_ref().is_some_and(is_unchecked))
     }
 }
 
@@ -136,6 +154,18 @@ impl AdminApi for HostAdmin {
             reasons.push("disk".to_owned());
         }
         reasons.extend(self.host.unfit_reasons().into_iter().map(str::to_owned));
+        // Also if all nodes lack it: none of them can serve a session.
+        if self
+            .master_keys
+            .as_ref()
+            .is_some_and(KeyRing::lacks_cluster_key)
+            && !reasons.iter().any(|reason| reason == "no-master-key")
+        {
+            reasons.push("no-master-key".to_owned());
+        }
+        if self.secret_differs.load(Ordering::Relaxed) {
+            reasons.push("cluster-secret".to_owned());
+        }
         let status = self.host.status();
         if status.nodes.is_empty() || self.host.is_being_created() || self.knows_no_key() {
             // The cluster is being created, or this node has not learned of it yet.
@@ -181,12 +211,45 @@ impl AdminApi for HostAdmin {
             .collect()
     }
 
-    async fn join_token(&self, terms: TokenTerms) -> Result<String, AdminError> {
+    async fn join_token(&self, terms: TokenTerms) -> Result<JoinToken, AdminError> {
         self.host
             .create_join_token(terms.validity, terms.lets_in, terms.uses)
             .await
-            .map(|token| token.reveal())
+            .map(|token| JoinToken {
+                token: token.reveal(),
+                id: token.id(terms.lets_in),
+            })
             .map_err(join_error)
+    }
+
+    async fn join_tokens(&self) -> Result<JoinTokens, AdminError> {
+        let mut tokens = self.host.join_tokens().await.ok_or_else(no_meta_group)?;
+        tokens.sort_by_key(|token| token.until);
+        Ok(JoinTokens {
+            tokens: tokens.iter().map(listed).collect(),
+        })
+    }
+
+    async fn revoke_join_token(&self, id: &str) -> Result<ListedJoinToken, AdminError> {
+        let tokens = self.host.join_tokens().await.ok_or_else(no_meta_group)?;
+        let unknown = || {
+            AdminError::Refused(
+                "no valid join token has this id: `pspd node join-tokens` lists them".to_owned(),
+            )
+        };
+        let token = tokens
+            .iter()
+            .find(|token| token.id.eq_ignore_ascii_case(id))
+            .ok_or_else(unknown)?;
+        self.host
+            .revoke_join_token(token)
+            .await
+            .map_err(join_error)?;
+        Ok(listed(token))
+    }
+
+    async fn credentials(&self) -> ClusterCredentials {
+        credentials::of_all(&self.host).await
     }
 
     async fn upgrade(&self) -> Result<u16, AdminError> {
@@ -195,6 +258,20 @@ impl AdminApi for HostAdmin {
     }
 
     async fn remove(&self, node: NodeId, force: bool) -> Result<(), AdminError> {
+        let _alone = self.removing.lock().await;
+        if !force {
+            let (map, reports) = tokio::join!(self.host.current_map(), self.credentials());
+            let map = map.map_or_else(|| Arc::clone(&self.host.map().borrow()), Arc::new);
+            let admitting: Vec<NodeId> = reports
+                .nodes
+                .iter()
+                .filter(|report| report.admits.is_some())
+                .map(|report| NodeId(report.node))
+                .collect();
+            if let Some(reason) = removal::objection(&map, node, &admitting) {
+                return Err(AdminError::Refused(reason));
+            }
+        }
         self.host.remove(node, force).await.map_err(join_error)
     }
 
@@ -262,6 +339,23 @@ impl AdminApi for HostAdmin {
 
     async fn check_backup(&self, frames: Bytes) -> Result<Vec<Unopened>, Failure> {
         self.service.check_backup(read_frames(frames)?).await
+    }
+}
+
+fn no_meta_group() -> AdminError {
+    AdminError::Unavailable(
+        "the meta group does not answer: try again, or ask another node".to_owned(),
+    )
+}
+
+fn listed(token: &ValidToken) -> ListedJoinToken {
+    let end = i64::try_from(token.until.0 / 1000)
+        .ok()
+        .and_then(|second| jiff::Timestamp::from_second(second).ok());
+    ListedJoinToken {
+        id: token.id.clone(),
+        expires: end.unwrap_or(jiff::Timestamp::MAX).to_string(),
+        uses: token.uses,
     }
 }
 

@@ -8,7 +8,7 @@
 //! | layer | modules |
 //! |---|---|
 //! | commands | `start`, `recover`, `check`, `serve` |
-//! | parts of a node | `host_admin`, `admin`, `backups`, `scale`, `usage_sink`, `webhooks`, `sso`, `event_client`, `certificates`, `tasks`, `metrics`, `telemetry` |
+//! | parts of a node | `host_admin`, `admin`, `backups`, `scale`, `usage_sink`, `webhooks`, `sso`, `event_client`, `removal`, `mistakes`, `credentials`, `tasks`, `metrics`, `telemetry` |
 //! | a node's identity and folder | `rebuild`, `retained`, `join`, `cluster_id`, `lease_clock` |
 
 use std::process::ExitCode;
@@ -17,16 +17,18 @@ use cli::NodeCommand;
 
 mod admin;
 mod backups;
-mod certificates;
 mod check;
 mod cluster_id;
+mod credentials;
 mod event_client;
 mod host_admin;
 mod join;
 mod lease_clock;
 pub mod metrics;
+mod mistakes;
 mod rebuild;
 mod recover;
+mod removal;
 mod retained;
 mod scale;
 mod serve;

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use environment::exit::{Exit, OrProblem as _, Problem};
+use metrics::{describe_counter, describe_gauge};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use model::time::{Clock, UnixMillis};
 use parking_lot::Mutex;
@@ -48,6 +49,15 @@ pub const BACKUP_NAMES: [&str; 4] = [
 /// Metric for the expiry of certificates, in seconds since 1970. Its label says what the certificate is for.
 pub const CERTIFICATE_EXPIRY: &str = "psp_certificate_expires_seconds";
 
+/// Metric that is 1 while a secret cannot be read again. Its label `secret` says which.
+pub const SECRET_RELOAD_FAILED: &str = "psp_secret_reload_failed";
+
+/// Metric for the autoscaler's steps that have failed.
+pub const SCALE_STEPS_FAILED: &str = "psp_scale_steps_failed_total";
+
+/// Metric that is 1 while `/readyz` answers 200.
+pub const NODE_READY: &str = "psp_node_ready";
+
 /// Interval of [`Registry::upkeep`].
 pub const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -86,6 +96,7 @@ impl Registry {
         };
         *installed = Some(handle.clone());
         drop(installed);
+        describe();
         Ok(Self {
             handle,
             started: clock.now(),
@@ -101,9 +112,69 @@ impl Registry {
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = self.handle.render();
+        add_sync_seconds(&mut text);
         Sample::take().write(&mut text, self.started);
         text
     }
+}
+
+/// Gives the metrics of this crate their help texts. It registers no series.
+fn describe() {
+    let [behind, failures, ledger_reads, records, refused] = SINK_NAMES;
+    describe_gauge!(
+        behind,
+        "Records in the ledgers that this node leads that the usage sink lacks."
+    );
+    describe_counter!(failures, "Failed deliveries to the usage sink.");
+    describe_counter!(ledger_reads, "Reads of ledgers for the usage sink.");
+    describe_counter!(records, "Records delivered to the usage sink.");
+    describe_counter!(refused, "Events that the usage sink has refused for good.");
+    let [nodes, edges] = SCALE_NAMES;
+    describe_gauge!(
+        nodes,
+        "Storing nodes that the autoscaler wants; 0 except on the node that decides."
+    );
+    describe_gauge!(
+        edges,
+        "Edges that the autoscaler wants; 0 except on the node that decides."
+    );
+    describe_counter!(SCALE_STEPS_FAILED, "Failed steps of the autoscaler.");
+    let [last_success, failed, overdue, ready] = BACKUP_NAMES;
+    describe_gauge!(
+        last_success,
+        "When a step of the scheduled backups last succeeded, in Unix time; 0 if never."
+    );
+    describe_gauge!(failed, "1 if the last run of a backup's step has failed.");
+    describe_gauge!(overdue, "How long a verified backup has been due.");
+    describe_gauge!(ready, "1 while this node could run a scheduled backup.");
+    describe_counter!(
+        WEBHOOK_ATTEMPTS,
+        "Requests to the webhooks of tenants, by outcome."
+    );
+    describe_gauge!(
+        CERTIFICATE_EXPIRY,
+        "When a certificate expires, in Unix time."
+    );
+    describe_gauge!(
+        SECRET_RELOAD_FAILED,
+        "1 while a secret cannot be read again: the node keeps the one that it has."
+    );
+    describe_gauge!(NODE_READY, "1 while /readyz answers 200.");
+}
+
+/// Repeats the log's sync time in seconds. The recorder cannot, because its counters are whole numbers.
+fn add_sync_seconds(text: &mut String) {
+    let micros = text
+        .lines()
+        .find_map(|line| line.strip_prefix("psp_log_sync_microseconds_total "))
+        .and_then(|value| value.parse::<u64>().ok());
+    let Some(micros) = micros else { return };
+    let name = "psp_log_sync_seconds_total";
+    let help = "Total time of all writes and syncs of the log.";
+    let (whole, fraction) = (micros / 1_000_000, micros % 1_000_000);
+    let row =
+        format!("# HELP {name} {help}\n# TYPE {name} counter\n{name} {whole}.{fraction:06}\n");
+    text.push_str(&row);
 }
 
 /// Values from the kernel and the allocator, with memory in bytes. A value that cannot be read is zero.
@@ -238,6 +309,13 @@ mod tests {
         }
         assert!(Sample::take().resident > 0);
         assert!(Sample::take().threads > 0);
+    }
+
+    #[test]
+    fn the_sync_time_is_repeated_in_seconds() {
+        let mut text = "psp_log_sync_microseconds_total 2000345\n".to_owned();
+        add_sync_seconds(&mut text);
+        assert!(text.ends_with("\npsp_log_sync_seconds_total 2.000345\n"));
     }
 
     #[test]

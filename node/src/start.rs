@@ -6,7 +6,7 @@ use environment::exit::{Exit, OrProblem as _, Problem};
 use environment::process;
 use tokio::runtime::Builder;
 
-use crate::{check, serve};
+use crate::{check, mistakes, scale, serve};
 
 pub(crate) fn run(args: ServeArgs) -> Result<(), Problem> {
     if let Some(supervisor) = args.supervisor {
@@ -20,18 +20,29 @@ pub(crate) fn run(args: ServeArgs) -> Result<(), Problem> {
         return check::check(&config);
     }
     crate::telemetry::start(&config.log)?;
+    if config.admin.require_key {
+        mistakes::check_operator_key(&config)?;
+    } else {
+        tracing::warn!(
+            "each client of the admin listener can add and remove nodes: set admin.require_key = true"
+        );
+    }
+    for mistake in mistakes::find(&config) {
+        tracing::warn!(mistake, "the configuration has a mistake");
+    }
     process::raise_open_files().or_problem(
         Exit::Failed,
         || "cannot raise the limit of open files to the hard limit",
     )?;
     raft::blocking::use_blocking_threads();
+    let threads = scale::worker_threads(&config);
     // One worker thread needs no queues between workers.
-    let mut builder = match config.worker_threads.get() {
+    let mut builder = match threads {
         1 => Builder::new_current_thread(),
         _ => Builder::new_multi_thread(),
     };
     let runtime = builder
-        .worker_threads(config.worker_threads.get())
+        .worker_threads(threads)
         .max_blocking_threads(MAX_BLOCKING_THREADS)
         .thread_name("pspd-worker")
         .enable_all()

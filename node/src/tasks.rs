@@ -5,7 +5,7 @@
 //! | task | purpose | on cancellation |
 //! |---|---|---|
 //! | `upkeep` | drains the buffers of metrics | ends at once |
-//! | `certificates` | reports expiry, loads renewed certificates | ends at once |
+//! | `credentials` | takes over changed certificates, cluster secrets and operator's keys | ends at once |
 //! | `cluster-id` | writes the cluster's id beside the certificate | ends at once |
 //! | `master-keys` | loads master keys that are added to their file | ends at once |
 //! | `scale` | measures the node's load; on one node of a region, runs the autoscaler | ends at once; another node goes on |

@@ -34,6 +34,8 @@ pub(crate) const LOAD: Kind = Kind(22);
 pub(crate) const RELEASE: Kind = Kind(23);
 /// The regions, shards and first nodes that a node is configured to create. Since pspd 0.10.0.
 pub(crate) const FOUNDING: Kind = Kind(24);
+/// A node's report of its credentials, without their values. Since pspd 0.10.0.
+pub(crate) const CREDENTIALS: Kind = Kind(25);
 /// A call for the node's session service.
 pub(crate) const SERVICE: Kind = Kind(32);
 /// A relayed call of kind [`META`] or [`SERVICE`], for a node that its sender cannot reach.

@@ -1,14 +1,21 @@
-//! The host's metrics of its log and its groups. They are set once a second. The label `group` has at most 65 values on
+//! The host's metrics of its log and its groups. Most are set once a second. The label `group` has at most 65 values on
 //! a node.
 
 use metrics::{Counter, Gauge, counter, gauge};
+use model::codec;
 use model::format::Format;
+use model::id::{GroupId, RegionId, ShardId, TenantId};
+use model::shard::{TenantCounters, retained_bytes};
+use model::state::{Key, StateError, StateRead};
 use openraft::async_runtime::watch::WatchReceiver;
 use raft_api::describe_metrics;
 use storage::db::EngineStats;
 use storage::log::LogStats;
 
 use crate::replica::Replica;
+
+/// Tenants whose counters are read at a time.
+const PAGE_TENANTS: usize = 256;
 
 /// The log's metrics. [`describe`] says what each of them means.
 pub(crate) struct LogMetrics {
@@ -32,9 +39,15 @@ fn lossy(count: usize) -> f64 {
     f64::from(u32::try_from(count).unwrap_or(u32::MAX))
 }
 
+#[expect(clippy::cast_precision_loss, reason = "a gauge is a float")]
+const fn gauge_of(number: u64) -> f64 {
+    number as f64
+}
+
 impl LogMetrics {
     pub(crate) fn new() -> Self {
         describe();
+        describe_sizes();
         register_zeros();
         Self {
             batches: counter!("psp_log_batches_total"),
@@ -79,10 +92,63 @@ pub(crate) fn set_format(format: Format) {
 
 /// Sets how much memory the states of all groups use.
 pub(crate) fn set_state_memory(stats: &EngineStats) {
-    #[expect(clippy::cast_precision_loss, reason = "a gauge is a float")]
-    let gauge_of = |bytes: u64| bytes as f64;
     gauge!("psp_state_cache_bytes").set(gauge_of(stats.cache_bytes));
     gauge!("psp_state_memtable_bytes").set(gauge_of(stats.memtable_bytes));
+}
+
+/// Sets the size, the free bytes and the reserve of the file system with the data folder.
+pub(crate) fn set_disk(size: u64, free: u64, reserve: u64) {
+    gauge!("psp_disk_size_bytes").set(gauge_of(size));
+    gauge!("psp_disk_free_bytes").set(gauge_of(free));
+    gauge!("psp_disk_reserve_bytes").set(gauge_of(reserve));
+}
+
+/// Sets how many storing nodes are members of this node's region.
+pub(crate) fn set_region_nodes(region: RegionId, nodes: usize) {
+    gauge!("psp_region_nodes", "region_id" => region.get().to_string()).set(lossy(nodes));
+}
+
+/// What a replica stores, summed over all tenants.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Contents {
+    sessions: u64,
+    current_bytes: u64,
+    retained_bytes: u64,
+}
+
+impl Contents {
+    /// Reads two stored counters of each tenant, and no session. Blocks.
+    pub(crate) fn read(state: &impl StateRead) -> Result<Self, StateError> {
+        let mut sum = Self::default();
+        let mut next = Some(Key::TenantCounters(TenantId(0)));
+        while let Some(from) = next {
+            let page = state.scan(&from, PAGE_TENANTS + 1)?;
+            next = page.get(PAGE_TENANTS).map(|(key, _)| *key);
+            for (key, value) in page.into_iter().take(PAGE_TENANTS) {
+                let Key::TenantCounters(tenant) = key else {
+                    return Ok(sum);
+                };
+                let counters: TenantCounters = codec::decode(&value)?;
+                let retained = retained_bytes(state, tenant)?;
+                sum.sessions = sum.sessions.saturating_add(counters.live);
+                sum.current_bytes = sum.current_bytes.saturating_add(counters.bytes);
+                sum.retained_bytes = sum.retained_bytes.saturating_add(retained);
+            }
+        }
+        Ok(sum)
+    }
+}
+
+/// Sets the size of a replica's files and, for a shard, what it stores.
+pub(crate) fn set_sizes(group: GroupId, disk_bytes: u64, contents: &Contents) {
+    gauge!("psp_state_disk_bytes", "group" => group.to_string()).set(gauge_of(disk_bytes));
+    if matches!(group, GroupId::Shard(_, shard) if shard != ShardId::DIRECTORY) {
+        gauge!("psp_sessions", "group" => group.to_string()).set(gauge_of(contents.sessions));
+        gauge!("psp_stored_bytes", "group" => group.to_string(), "kind" => "current")
+            .set(gauge_of(contents.current_bytes));
+        gauge!("psp_stored_bytes", "group" => group.to_string(), "kind" => "retained")
+            .set(gauge_of(contents.retained_bytes));
+    }
 }
 
 /// Sets a replica's leadership, term and indices.
@@ -102,13 +168,18 @@ pub(crate) fn set_replica(replica: &Replica) {
     gauge!("psp_raft_leads", "group" => group.clone()).set(f64::from(u8::from(leads)));
     let votes = replica.is_in_service() && replica.voters().contains(&replica.parts.me);
     gauge!("psp_raft_votes", "group" => group.clone()).set(f64::from(u8::from(votes)));
+    gauge!("psp_raft_current_term", "group" => group.clone()).set(gauge_of(term));
+    gauge!("psp_raft_last_log_index", "group" => group.clone()).set(gauge_of(last));
+    gauge!("psp_raft_last_applied_index", "group" => group.clone()).set(gauge_of(applied));
+    // Released names of the same three values.
     counter!("psp_raft_term", "group" => group.clone()).absolute(term);
     counter!("psp_raft_last_index", "group" => group.clone()).absolute(last);
     counter!("psp_raft_applied_index", "group" => group).absolute(applied);
 }
 
 /// Counts the deletion of a replica that has moved away. Its series stay until the node's next start.
-pub(crate) fn replica_deleted(group: model::id::GroupId) {
+pub(crate) fn replica_deleted(group: GroupId) {
+    set_sizes(group, 0, &Contents::default());
     gauge!("psp_raft_leads", "group" => group.to_string()).set(0.0);
     gauge!("psp_raft_votes", "group" => group.to_string()).set(0.0);
     counter!("psp_replicas_deleted_total").increment(1);
@@ -185,7 +256,7 @@ fn describe() {
         counter "psp_log_full_total";
         /// Reads of the log that found damage.
         counter "psp_log_damaged_reads_total";
-        /// Total time of all writes and syncs of the log.
+        /// Older form of psp_log_sync_seconds_total.
         counter "psp_log_sync_microseconds_total";
         /// The longest write and sync of the log since the start.
         gauge "psp_log_sync_max_seconds" in Seconds;
@@ -208,10 +279,16 @@ fn describe() {
         /// 1 for a group that this node leads.
         gauge "psp_raft_leads";
         /// The term of a group, as known here.
+        gauge "psp_raft_current_term";
+        /// Older name of psp_raft_current_term.
         counter "psp_raft_term";
         /// The last entry of a group's log.
+        gauge "psp_raft_last_log_index";
+        /// Older name of psp_raft_last_log_index.
         counter "psp_raft_last_index";
         /// The last entry of a group that is applied here.
+        gauge "psp_raft_last_applied_index";
+        /// Older name of psp_raft_last_applied_index.
         counter "psp_raft_applied_index";
         /// 1 while this node is a voter of the group.
         gauge "psp_raft_votes";
@@ -237,7 +314,7 @@ fn describe() {
         counter "psp_scrub_bytes_total" in Bytes;
         /// Damaged values, snapshot files and log segments that scrubs found.
         counter "psp_scrub_damage_total";
-        /// When the last complete scrub ended, in Unix time.
+        /// When the last complete scrub ended, in Unix time; 0 during the first one since the start.
         gauge "psp_scrub_last_pass_seconds" in Seconds;
         /// Damaged replicas that were rebuilt from another node.
         counter "psp_replica_repairs_total";
@@ -245,5 +322,51 @@ fn describe() {
         gauge "psp_replicas_in_repair";
         /// How long the log's write or sync in progress has taken so far.
         gauge "psp_log_syncing_seconds" in Seconds;
+    }
+}
+
+fn describe_sizes() {
+    describe_metrics! {
+        /// Size of the file system with the data folder.
+        gauge "psp_disk_size_bytes" in Bytes;
+        /// Free space of the file system with the data folder, the reserve included.
+        gauge "psp_disk_free_bytes" in Bytes;
+        /// The free space below which the disk counts as full.
+        gauge "psp_disk_reserve_bytes" in Bytes;
+        /// Size of the files of a replica's state, without its snapshots and the log.
+        gauge "psp_state_disk_bytes" in Bytes;
+        /// Live sessions of a shard, as this replica has them.
+        gauge "psp_sessions";
+        /// Size of a shard's current documents before compression, and of its retained versions and deleted sessions.
+        gauge "psp_stored_bytes" in Bytes;
+        /// Storing nodes that are members of this node's region, running or not. Edges do not report it.
+        gauge "psp_region_nodes";
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::state::StateWrite as _;
+    use model::testing::MemoryState;
+
+    use super::*;
+
+    #[test]
+    fn each_tenant_counts_once_at_the_edges_of_pages() {
+        let mut counters = TenantCounters::default();
+        (counters.live, counters.bytes) = (2, 30);
+        for tenants in [0_u32, 1, 256, 257, 600] {
+            let mut state = MemoryState::default();
+            for tenant in (1..=tenants).map(TenantId) {
+                state.put(Key::TenantCounters(tenant), codec::encode(&counters));
+                state.put(Key::RetainedBytes(tenant), codec::encode(&7_u64));
+            }
+            let expected = Contents {
+                sessions: 2 * u64::from(tenants),
+                current_bytes: 30 * u64::from(tenants),
+                retained_bytes: 7 * u64::from(tenants),
+            };
+            assert_eq!(Contents::read(&state).unwrap(), expected);
+        }
     }
 }

@@ -144,6 +144,9 @@ pub struct JoinTokenInput {
 pub struct JoinToken {
     /// Its text, which is a secret.
     pub token: String,
+    /// Its id, with which it is listed and revoked. Empty from programs before 0.10.0.
+    #[serde(default)]
+    pub id: String,
 }
 
 /// A node after a request to drain, remove or keep it.

@@ -6,6 +6,7 @@
 pub mod activity;
 pub mod admin;
 pub mod backups;
+pub mod credentials;
 pub mod document;
 pub mod entries;
 pub mod error;

@@ -61,8 +61,8 @@ pub(super) async fn check_key(call: &PublicCall, key: &str) -> Result<Option<Ide
         };
         return call
             .app
-            .auth
-            .is_operator_key(key.as_bytes())
+            .operator_keys
+            .contains(key.as_bytes())
             .then_some(None)
             .ok_or_else(wrong);
     }
@@ -80,7 +80,7 @@ pub(crate) async fn show(call: PublicCall) -> Result<Response, ApiError> {
     let sign_in = call.page()?.sign_in(&call.app);
     if call.audience == Audience::Operator {
         let signed_in =
-            sign_in.is_some_and(|sign_in| call.app.auth.is_operator_key(sign_in.key.as_bytes()));
+            sign_in.is_some_and(|sign_in| call.app.operator_keys.contains(sign_in.key.as_bytes()));
         return Ok(json(StatusCode::OK, &OperatorSignInStatus { signed_in }));
     }
     let (caller, reason) = match sign_in {

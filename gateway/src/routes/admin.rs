@@ -8,6 +8,7 @@ use api::admin::{
     ScrubStatus, Upgraded,
 };
 use api::backups::{BackupStatus, Compared};
+use api::credentials::{ClusterCredentials, JoinTokens, ListedJoinToken};
 use api::invoices::{BookedCorrection, CorrectionInput, Invoice};
 use api::keys::{AddedKey, KeyInput, Keys, MadeKey, RevokedKey, RotateInput};
 use api::records::{AuditLog, ClearedEvents, RefusedEvents};
@@ -103,7 +104,7 @@ pub struct AdminRoute {
 }
 
 impl AdminRoute {
-    /// Whether the route needs the operator's key. The others need none, so clients must not reach the admin listener.
+    /// Whether the route needs the operator's key. With `admin.require_key`, every change needs it too.
     #[must_use]
     pub const fn needs_operator_key(&self) -> bool {
         match self.handler {
@@ -219,6 +220,11 @@ pub const ADMIN_ROUTES: &[AdminRoute] = rows! {
         .ok(json::<Upgraded>);
     POST "/admin/v1/join-tokens" Node makeJoinToken "Creates a token with which nodes can join."
         .body(json::<JoinTokenInput>).answer(201, json::<JoinToken>, &[]);
+    GET "/admin/v1/join-tokens" Node listJoinTokens "Lists the valid join tokens, without their texts."
+        .ok(json::<JoinTokens>);
+    DELETE "/admin/v1/join-tokens/{token}" Node revokeJoinToken "Revokes a join token.".ok(json::<ListedJoinToken>);
+    GET "/admin/v1/credentials" Node showCredentials "Shows which authorities and secrets each node uses."
+        .ok(json::<ClusterCredentials>);
     DELETE "/admin/v1/nodes/{node}" Node removeNode "Begins to remove a node."
         .parameters(&[FORCE]).ok(json::<NodeChanged>);
     POST "/admin/v1/nodes/{node}/keep" Node keepNode "Cancels the removal of a node.".ok(json::<NodeChanged>);

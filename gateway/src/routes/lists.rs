@@ -60,8 +60,8 @@ async fn page(
     let reply = reply.map_err(|_late| timeout_error())??;
     let next = reply.next.map(|after| match call.caller.access.scope {
         // The page can end at any session of the tenant.
-        Some(KeyScope::Prefix(_)) => tokens.seal_hidden_cursor(tenant, after),
-        Some(KeyScope::Tag(_)) | None => tokens.seal_cursor(tenant, after),
+        Some(KeyScope::Prefix(_)) => tokens.current().seal_hidden_cursor(tenant, after),
+        Some(KeyScope::Tag(_)) | None => tokens.current().seal_cursor(tenant, after),
     });
     Ok(Answer::json(
         StatusCode::OK,

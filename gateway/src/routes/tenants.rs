@@ -190,7 +190,10 @@ pub(super) async fn audit(call: Call) -> Result<Response, ApiError> {
 }
 
 async fn export_response(call: &Call, log: ExportedLog, after: u64) -> Result<Response, ApiError> {
-    let (store, signer) = (Arc::clone(&call.app.tenancy), Arc::clone(&call.app.signer));
+    let (store, signer) = (
+        Arc::clone(&call.app.tenancy),
+        Arc::clone(&call.app.signer.read()),
+    );
     let export = Export::begin(store, signer, own_tenant(call).await?, log, after).await?;
     let mut response = Response::new(Body::from_stream(stream::unfold(export, Export::next)));
     let content_type = HeaderValue::from_static(log.media_type());

@@ -154,6 +154,10 @@ fn route_line(route: &Route) -> String {
 fn admin_line(route: &AdminRoute) -> String {
     let key = if route.needs_operator_key() {
         "operator"
+    } else if route.handler == gateway::routes::AdminHandler::Node
+        && route.method != http::Method::GET
+    {
+        "operator, with `admin.require_key`"
     } else {
         "none"
     };

@@ -53,6 +53,7 @@ impl Setup {
             http: any,
             admin: any,
             public_port: None,
+            changes_need_key: false,
             tls,
             limits,
         };

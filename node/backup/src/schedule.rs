@@ -89,6 +89,11 @@ pub struct Scheduler {
 }
 
 impl Scheduler {
+    /// Replaces the client of later runs, as after a change of the operator's key.
+    pub fn set_servers(&mut self, servers: Http) {
+        self.job.servers = servers;
+    }
+
     /// A scheduler that has seen nothing yet.
     pub const fn new(job: Job) -> Self {
         Self {

@@ -55,6 +55,8 @@ pspd cluster status
 pspd cluster status --admin http://10.0.0.1:7400 -o json
 pspd cluster scale
 pspd cluster scale --admin http://10.0.0.1:7400 -o json
+pspd cluster status --check
+pspd cluster credentials
 pspd cluster upgrade
 pspd region status
 pspd region add us
@@ -66,6 +68,8 @@ pspd region return us
 pspd region serve eu --admin http://10.0.0.1:7400
 pspd node join-token --minutes 10 --role edge
 pspd node join-token --uses 20 --minutes 43200
+pspd node join-tokens
+pspd node revoke-token 9c41d07be2a6f358
 pspd node init-ca --cluster example --out ca
 pspd node issue --cluster example --ca ca --id 1 --out node-1
 pspd node scrub
@@ -89,6 +93,7 @@ pspd key make --name agents --prefix 'ci.*' --no-delete
 pspd key make acme --name admin --role owner
 pspd key rotate 5f0c2b7a9d3e41c8 --grace-seconds 600
 pspd key rotate-sealing acme
+pspd key new-secret /etc/pspd/cluster-secret
 pspd key new-master /etc/pspd/master-key
 pspd key rotate-master --key 2
 pspd key revoke 5f0c2b7a9d3e41c8

@@ -40,6 +40,8 @@ pub struct Http {
     proxy: Proxy,
     servers: Vec<String>,
     key: Option<SecretString>,
+    /// Takes the place of `key` in requests that change something.
+    key_for_changes: Option<SecretString>,
     writes: Writes,
 }
 
@@ -123,6 +125,7 @@ impl Http {
             proxy,
             servers,
             key,
+            key_for_changes: None,
             writes: Writes::default(),
         })
     }
@@ -130,6 +133,22 @@ impl Http {
     /// The same client, which counts its writes there.
     pub fn counting(self, writes: Writes) -> Self {
         Self { writes, ..self }
+    }
+
+    /// The same client with another key.
+    pub fn with_key(self, key: SecretString) -> Self {
+        Self {
+            key: Some(key),
+            ..self
+        }
+    }
+
+    /// The same client with a key that only changes carry. Reads also go to edges, which must not get the operator's key.
+    pub fn with_key_for_changes(self, key_for_changes: Option<SecretString>) -> Self {
+        Self {
+            key_for_changes,
+            ..self
+        }
     }
 
     /// The same client for other servers.
@@ -318,7 +337,11 @@ impl Http {
     fn request(&self, server: &str, call: &Call<'_>) -> RequestBuilder {
         let url = format!("{server}{}", call.path);
         let mut request = self.client.request(call.method.clone(), url);
-        if let Some(key) = &self.key {
+        let for_change = self
+            .key_for_changes
+            .as_ref()
+            .filter(|_| !call.method.is_safe());
+        if let Some(key) = for_change.or(self.key.as_ref()) {
             request = request.bearer_auth(key.expose_secret());
         }
         for (name, value) in &call.headers {

@@ -5,6 +5,7 @@ pub mod clock;
 pub mod config;
 pub mod console;
 pub mod dev_file;
+mod error_output;
 pub mod exit;
 pub mod markers;
 pub mod printable;

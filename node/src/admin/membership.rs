@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::admin::{JoinToken, JoinTokenInput};
+use api::admin::JoinTokenInput;
 use gateway::AdminReply;
 use http::Method;
 use model::id::{NodeId, RegionId};
@@ -53,7 +53,7 @@ pub(super) async fn join_token(
 ) -> Result<AdminReply, AdminError> {
     let terms = terms(body).map_err(AdminError::Refused)?;
     let token = store.join_token(terms).await?;
-    json_reply(201, &JoinToken { token })
+    json_reply(201, &token)
 }
 
 /// Reads and checks a request for a token. The error is the reason of the refusal.

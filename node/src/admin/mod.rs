@@ -6,14 +6,16 @@
 //! the format.
 //!
 //! `/readyz` answers 503 only if another node would do better: while the node starts, catches up, drains, leaves or
-//! stops, is isolated, or has an unhealthy disk or clock. Problems that all nodes share are only in its body.
+//! stops, is isolated, has an unhealthy disk or clock, or a wrong secret. Problems that all nodes share are only in its body,
+//! except a wrong master key.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use api::admin::{CompactStatus, MasterKeyInput, NodeChanged, ScrubStatus, Upgraded};
+use api::admin::{CompactStatus, JoinToken, MasterKeyInput, NodeChanged, ScrubStatus, Upgraded};
 use api::backups::{BackupStatus, Compared};
+use api::credentials::{ClusterCredentials, JoinTokens, ListedJoinToken};
 use async_trait::async_trait;
 use bytes::Bytes;
 use gateway::{AdminHooks, AdminReply, AdminRequest, ByteStream};
@@ -25,7 +27,7 @@ use model::status::{ClusterStatus, MasterKeyStatus, RegionRequest, RegionsReport
 use raft::host::{CompactReport, ScrubReport};
 use serde::Serialize;
 
-use crate::metrics::Registry;
+use crate::metrics::{NODE_READY, Registry};
 use crate::scale::ScaleStatus;
 
 mod membership;
@@ -97,7 +99,16 @@ pub(crate) trait AdminApi: Send + Sync {
     fn repairs(&self) -> Vec<(String, String)>;
 
     /// Creates a token with which new nodes may join.
-    async fn join_token(&self, terms: TokenTerms) -> Result<String, AdminError>;
+    async fn join_token(&self, terms: TokenTerms) -> Result<JoinToken, AdminError>;
+
+    /// The join tokens that still admit nodes.
+    async fn join_tokens(&self) -> Result<JoinTokens, AdminError>;
+
+    /// Revokes a join token, and returns it as it was.
+    async fn revoke_join_token(&self, id: &str) -> Result<ListedJoinToken, AdminError>;
+
+    /// The credentials that the nodes use.
+    async fn credentials(&self) -> ClusterCredentials;
 
     /// Has the cluster write the newest format that all its nodes read. Returns that format's number.
     async fn upgrade(&self) -> Result<u16, AdminError>;
@@ -167,6 +178,11 @@ impl Hooks {
             .store
             .get()
             .ok_or_else(|| AdminError::Unavailable("starting".into()))?;
+        if let (Some(id), &Method::DELETE) =
+            (request.path.strip_prefix("join-tokens/"), &request.method)
+        {
+            return json_reply(200, &store.revoke_join_token(id).await?);
+        }
         let node = request.path.strip_prefix("nodes/");
         if let Some((id, change)) = node.and_then(|node| node.split_once('/')) {
             return membership::change_phase(&**store, &request.method, id, change).await;
@@ -226,6 +242,12 @@ impl Hooks {
             ("upgrade", &Method::POST, _) => {
                 let format = store.upgrade().await?;
                 json_reply(200, &Upgraded { format })
+            }
+            ("credentials", &(Method::GET | Method::HEAD), _) => {
+                json_reply(200, &store.credentials().await)
+            }
+            ("join-tokens", &(Method::GET | Method::HEAD), _) => {
+                json_reply(200, &store.join_tokens().await?)
             }
             ("join-tokens", &Method::POST, _) => {
                 membership::join_token(&**store, &request.body).await
@@ -288,6 +310,7 @@ impl AdminHooks for Hooks {
     }
 
     fn metrics(&self) -> String {
+        metrics::gauge!(NODE_READY).set(f64::from(self.unready().is_empty()));
         self.registry.text()
     }
 
@@ -320,7 +343,8 @@ impl AdminHooks for Hooks {
 
     async fn admin(&self, request: AdminRequest) -> AdminReply {
         let method = request.method.clone();
-        let path = request.path.clone();
+        // Too short for the text of a join token, which a client may send in place of its id.
+        let path = format!("{:.32}", request.path);
         let changes =
             !matches!(request.method, Method::GET | Method::HEAD) && path != "backups/compare";
         let act = format!("{method} {path}");

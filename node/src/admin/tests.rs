@@ -87,8 +87,23 @@ impl AdminApi for Fake {
         vec![("meta".to_owned(), "a flipped bit".to_owned())]
     }
 
-    async fn join_token(&self, terms: TokenTerms) -> Result<String, AdminError> {
-        Ok(format!("token for {terms:?}"))
+    async fn join_token(&self, terms: TokenTerms) -> Result<JoinToken, AdminError> {
+        Ok(JoinToken {
+            token: format!("token for {terms:?}"),
+            id: String::new(),
+        })
+    }
+
+    async fn join_tokens(&self) -> Result<JoinTokens, AdminError> {
+        Ok(JoinTokens::default())
+    }
+
+    async fn revoke_join_token(&self, _: &str) -> Result<ListedJoinToken, AdminError> {
+        Ok(ListedJoinToken::default())
+    }
+
+    async fn credentials(&self) -> ClusterCredentials {
+        ClusterCredentials::default()
     }
 
     async fn upgrade(&self) -> Result<u16, AdminError> {

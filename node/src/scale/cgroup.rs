@@ -17,6 +17,11 @@ pub(super) struct Limits {
 }
 
 impl Limits {
+    /// The default of `worker_threads`.
+    pub(super) fn threads(self) -> usize {
+        usize::try_from(self.millicores.div_ceil(WHOLE.into())).map_or(2, |threads| threads.max(2))
+    }
+
     /// Reads the limits from `proc` and `sys` below `root`.
     pub(super) fn read(root: &Path) -> Self {
         let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default();
@@ -114,6 +119,18 @@ mod tests {
         ];
         let cgroups = "4:memory:/docker/1\n2:cpu,cpuacct:/docker/1";
         assert_eq!(limits(cgroups, &files), (500, 1024));
+    }
+
+    #[test]
+    fn threads_follow_the_processors() {
+        let threads = [500, 2500, 8000].map(|millicores| {
+            Limits {
+                millicores,
+                memory_bytes: 0,
+            }
+            .threads()
+        });
+        assert_eq!(threads, [2, 3, 8]);
     }
 
     #[test]

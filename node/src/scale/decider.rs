@@ -94,6 +94,7 @@ impl Track {
         let doubled = (self.pause).saturating_mul(2_u32.saturating_pow(self.failures));
         let wait = doubled.min(MAX_BACKOFF).max(self.pause);
         tracing::warn!(of = self.name, reason, ?wait, "a scaling step failed");
+        metrics::counter!(crate::metrics::SCALE_STEPS_FAILED).increment(1);
         self.failures = self.failures.saturating_add(1);
         (self.order, self.backoff) = (None, Some((reason, Instant::now() + wait)));
     }

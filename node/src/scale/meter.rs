@@ -39,6 +39,8 @@ pub(super) struct Meter {
     data: PathBuf,
     window: Duration,
     millicores: Option<u64>,
+    /// What the worker threads can use. A node whose threads are busy is full, however many processors it has.
+    thread_millicores: u64,
     cache_bytes: u64,
     /// Those of the last window, the oldest first.
     samples: VecDeque<Sample>,
@@ -51,6 +53,7 @@ impl Meter {
             data: config.data.clone(),
             window: config.scale.window.0,
             millicores: config.scale.cores.map(|cores| cores.0.into()),
+            thread_millicores: super::worker_threads(config) as u64 * u64::from(WHOLE),
             cache_bytes: config.storage.memory.0,
             samples: VecDeque::new(),
             surroundings: None,
@@ -82,7 +85,10 @@ impl Meter {
         let micros = |span: Duration| u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
         let elapsed = micros(now.at - first.at);
         let requests = now.requests.saturating_sub(first.requests);
-        let millicores = self.millicores.unwrap_or(around.limits.millicores);
+        let millicores = self
+            .millicores
+            .unwrap_or(around.limits.millicores)
+            .min(self.thread_millicores);
         let cpu = micros(now.cpu.saturating_sub(first.cpu));
         let of_memory = |bytes| share(bytes, around.limits.memory_bytes);
         let other_files = around.disk_used.saturating_sub(around.data_folder);
@@ -146,6 +152,7 @@ mod tests {
             data: PathBuf::new(),
             window: Duration::from_secs(20),
             millicores: None,
+            thread_millicores: 2000,
             cache_bytes: 100,
             samples: VecDeque::new(),
             surroundings: Some(Surroundings {
@@ -176,6 +183,13 @@ mod tests {
             requests: 10,
         };
         assert_eq!(add(30, 7, 9200), Some(load));
+        meter.millicores = Some(8000);
+        let two_busy_threads = Sample {
+            at: began + Duration::from_secs(50),
+            cpu: Duration::from_secs(47),
+            requests: 9200,
+        };
+        assert_eq!(meter.add(two_busy_threads, 300).unwrap().cpu, 1000);
     }
 
     #[test]

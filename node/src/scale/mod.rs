@@ -31,7 +31,7 @@ use raft::host::Host;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use crate::metrics::{Registry, SCALE_NAMES};
+use crate::metrics::{Registry, SCALE_NAMES, SCALE_STEPS_FAILED};
 use decider::Decider;
 use environment::config::{Config, ScaleConfig};
 use meter::Meter;
@@ -75,6 +75,14 @@ pub(crate) async fn run(config: Config, host: Arc<Host>, registry: Registry) {
     );
 }
 
+/// The number of threads that serve requests.
+pub(crate) fn worker_threads(config: &Config) -> usize {
+    config.worker_threads.map_or_else(
+        || cgroup::Limits::read(std::path::Path::new("/")).threads(),
+        std::num::NonZeroUsize::get,
+    )
+}
+
 /// The present decision of this node's region. `None` while no node that answers has made one.
 pub(crate) async fn status(host: &Host) -> Option<ScaleStatus> {
     let reports = reports(host).await;
@@ -102,6 +110,7 @@ async fn measure(config: &Config, publisher: &Publisher, registry: &Registry) {
 async fn decide(config: &ScaleConfig, publisher: &Publisher) {
     let (host, mut ticks) = (&*publisher.host, ticks(config));
     let provider = provider::of(config);
+    metrics::counter!(SCALE_STEPS_FAILED).increment(0);
     let [nodes, edges] = SCALE_NAMES.map(|name| metrics::gauge!(name));
     let show = |status: Option<ScaleStatus>| {
         nodes.set(status.as_ref().map_or(0, |it| it.nodes.wanted));

@@ -8,12 +8,12 @@ use model::time::Clock;
 use raft::error::{Fatal, StartError};
 use raft::host::{AttachedService, FirstNodes, Host, HostConfig, ScrubPace, Tuning};
 use raft::transport;
-use raft::transport::ca::{Authority, Identity};
+use raft::transport::ca::Identity;
 use service::Service;
 
 use crate::{cluster_id, join, rebuild};
 use environment::config::{Config, Member, OtherRegion};
-use environment::exit::{Exit, OrProblem as _, Problem, chain};
+use environment::exit::{Exit, Problem, chain};
 
 /// Starts the groups. If the disk is damaged or refused, and the configuration allows it, the node is rebuilt first.
 pub(super) async fn start_or_rebuild(
@@ -74,7 +74,7 @@ async fn start_host(
         translate: config.cluster.translate.clone(),
         address: join::own_address(config, identity.node()),
         transport: transport::Config::new(config.listen.peer, identity),
-        authority: authority(config)?,
+        authority: crate::credentials::authority(config)?,
         tuning: tuning(config),
     };
     let attach = |handle: raft::host::HostHandle| {
@@ -134,20 +134,6 @@ fn host_problem(error: StartError) -> Problem {
         | StartError::Group { .. } => Exit::Fatal,
     };
     Problem::new(exit, "cannot start the groups").because(error)
-}
-
-/// The cluster's authority, if this node has its key.
-fn authority(config: &Config) -> Result<Option<Arc<Authority>>, Problem> {
-    let folder = &config.secrets.identity;
-    if !folder.join("ca.key").exists() {
-        return Ok(None);
-    }
-    Authority::load(folder, join::cluster_name(config)?)
-        .map(|authority| Some(Arc::new(authority)))
-        .or_problem(
-            Exit::Config,
-            || "cannot use the key of the cluster's authority (ca.key)",
-        )
 }
 
 pub(super) fn fatal_problem(reason: Option<Fatal>, config: &Config) -> Problem {

@@ -19,12 +19,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use environment::clock::SystemClock;
-use environment::config::{Config, SecretFiles};
+use environment::config::Config;
 use environment::exit::{Exit, OrProblem as _, Problem, chain};
 use environment::markers::{RECOVERED_FILE, mark_removed};
-use environment::secrets::{
-    RELOAD_INTERVAL, SecretError, read_api_key, read_key, read_master_keys, run_master_key_command,
-};
+use environment::secrets::{RELOAD_INTERVAL, read_api_key, read_cluster_secrets};
 use environment::signals::{Signals, Stop};
 use gateway::{Gateway, GatewayConfig, Secrets, TlsConfig};
 use model::id::RegionId;
@@ -33,18 +31,19 @@ use raft::error::Fatal;
 use raft::host::Host;
 use raft::log_time::ClusterClock;
 use secrecy::SecretBox;
-use service::{KeyRing, MasterKey, Service, ServiceConfig, TenantStore};
-use tokio::time::{Instant, interval, sleep, timeout};
+use service::{KeyRing, Service, ServiceConfig, TenantStore};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::admin::Hooks;
 use crate::backups::ScheduledBackups;
+use crate::credentials::{self, Watcher, master_keys};
 use crate::host_admin::HostAdmin;
 use crate::metrics::Registry;
 use crate::sso::OidcProvider;
 use crate::tasks::{self, Tasks};
 use crate::usage_sink::UsageSink;
 use crate::webhooks::{AddressGuard, WebhookSender};
-use crate::{certificates, cluster_id, join, rebuild, retained};
+use crate::{cluster_id, join, rebuild, retained};
 
 mod groups;
 
@@ -103,7 +102,7 @@ impl Node {
         crate::backups::check(config)?;
         let needs_master_key = join::needs_master_key(config);
         let keys = if needs_master_key {
-            key_ring(config)?
+            master_keys::key_ring(config)?
         } else {
             KeyRing::default()
         };
@@ -128,6 +127,12 @@ impl Node {
         )
         .await
         .map_err(gateway_problem)?;
+        let watcher = Watcher::new(
+            config,
+            gateway.credentials(),
+            Arc::<ClusterClock>::clone(&clock),
+        )?;
+        let secret_differs = watcher.secret_differs();
         let guard = AddressGuard::new(config.webhooks.clone());
         gateway.set_address_check(Arc::new(guard.clone()));
         if let Some(provider) = OidcProvider::from_config(config)? {
@@ -151,23 +156,14 @@ impl Node {
         let scaling = crate::scale::run(config.clone(), Arc::clone(&host), registry.clone());
         tasks.start("scale", scaling);
         tasks.start("upkeep", tasks::upkeep(registry));
-        let own = Arc::clone(&host);
-        tasks.start("certificates", certificates::watch(config.clone(), own));
+        tasks.start("credentials", watcher.run(Arc::clone(&host))?);
         let own = Arc::clone(&host);
         tasks.start("cluster-id", cluster_id::watch(config.clone(), own));
         if needs_master_key {
             let from = config.secrets.clone();
-            tasks.start("master-keys", reload_master_keys(from, ring));
+            tasks.start("master-keys", master_keys::reload(from, ring.clone()));
         }
-        let delivering = Arc::clone(&service);
-        tasks.start("deliver", async move {
-            Box::pin(delivering.run_background()).await;
-        });
-        let webhooks = WebhookSender::new(Arc::clone(service.webhook_queue()), guard)?;
-        tasks.start("webhooks", webhooks.run());
-        if let Some(sink) = UsageSink::from_config(config, &service)? {
-            tasks.start("sink", sink.run());
-        }
+        start_deliveries(&mut tasks, config, &service, guard)?;
         // Until then the node says that it starts, and no other one can join.
         if let Some(marker) = recovered {
             bind_all_names(&service, &marker).await?;
@@ -176,6 +172,8 @@ impl Node {
             Arc::clone(&host),
             Arc::clone(&service),
             Arc::clone(&backups),
+            needs_master_key.then_some(ring),
+            secret_differs,
         )));
         tasks.start("backups", backups.run());
         tracing::info!(node = %host.node(), took = ?began.elapsed(), "node started");
@@ -258,6 +256,25 @@ impl Node {
     }
 }
 
+/// Starts the service's background work, and the tasks that send its events to other systems.
+fn start_deliveries(
+    tasks: &mut Tasks,
+    config: &Config,
+    service: &Arc<Service>,
+    guard: AddressGuard,
+) -> Result<(), Problem> {
+    let delivering = Arc::clone(service);
+    tasks.start("deliver", async move {
+        Box::pin(delivering.run_background()).await;
+    });
+    let webhooks = WebhookSender::new(Arc::clone(service.webhook_queue()), guard)?;
+    tasks.start("webhooks", webhooks.run());
+    if let Some(sink) = UsageSink::from_config(config, service)? {
+        tasks.start("sink", sink.run());
+    }
+    Ok(())
+}
+
 /// Gives the host what the node has kept from before a rebuild.
 async fn serve_retained(config: &Config, host: &Host) -> Result<(), Problem> {
     let retained = retained::find(config)?;
@@ -310,60 +327,12 @@ fn gateway_problem(error: gateway::StartError) -> Problem {
 pub(crate) fn gateway_secrets(config: &Config) -> Result<Secrets, Problem> {
     let files = &config.secrets;
     let failed = || "cannot read a secret".to_owned();
-    let cluster = read_key(&files.cluster_secret).or_problem(Exit::Config, failed)?;
-    let operator = files.operator_key.as_ref().map(|path| read_api_key(path));
+    let cluster = read_cluster_secrets(&files.cluster_secret).or_problem(Exit::Config, failed)?;
     Ok(Secrets {
         api_key: read_api_key(&files.api_key).or_problem(Exit::Config, failed)?,
-        operator_key: operator.transpose().or_problem(Exit::Config, failed)?,
-        cluster: SecretBox::new(Box::new(*cluster.expose())),
+        operator_key: credentials::operator_keys(config)?.into_iter().next(),
+        cluster: SecretBox::new(Box::new(*cluster[0].expose())),
     })
-}
-
-fn master_keys(from: &SecretFiles) -> Result<Vec<MasterKey>, SecretError> {
-    let keys = match from.master_key_command.is_empty() {
-        true => read_master_keys(&from.master_key)?,
-        false => run_master_key_command(&from.master_key_command)?,
-    };
-    let keys = keys.into_iter();
-    Ok(keys
-        .map(|(number, key)| MasterKey::new(number, *key.expose()))
-        .collect())
-}
-
-/// Reads the master keys. The oldest one encrypts new keys until the cluster names another one.
-fn key_ring(config: &Config) -> Result<KeyRing, Problem> {
-    if !config.secrets.has_master_key() {
-        let text = "this node joined to store sessions, so it needs the master key";
-        let hint = "set secrets.master_key or secrets.master_key_command";
-        return Err(Problem::new(Exit::Config, text).hint(hint));
-    }
-    let keys = master_keys(&config.secrets).map_err(|error| {
-        let exit = match error {
-            SecretError::Program { .. } => Exit::Unavailable,
-            _ => Exit::Config,
-        };
-        Problem::new(exit, "cannot read the master key").because(error)
-    })?;
-    let mut keys = keys.into_iter();
-    let oldest = keys.next().expect("the list of keys is not empty");
-    Ok(KeyRing::new(oldest, keys.collect()))
-}
-
-/// The task `master-keys` (`tasks.rs`): reads the master keys again every [`RELOAD_INTERVAL`], and adds new ones to
-/// `keys`.
-async fn reload_master_keys(from: SecretFiles, keys: KeyRing) {
-    let mut ticks = interval(RELOAD_INTERVAL);
-    loop {
-        ticks.tick().await;
-        let own = from.clone();
-        match tokio::task::spawn_blocking(move || master_keys(&own)).await {
-            Ok(Ok(read)) => keys.replace_file_keys(read),
-            Ok(Err(error)) => {
-                tracing::error!(%error, "cannot read the master keys again: the present ones stay in use");
-            }
-            Err(error) => tracing::error!(%error, "reading the master keys failed"),
-        }
-    }
 }
 
 fn gateway_config(config: &Config) -> GatewayConfig {
@@ -372,6 +341,7 @@ fn gateway_config(config: &Config) -> GatewayConfig {
     GatewayConfig {
         http: config.listen.http,
         admin: config.listen.admin,
+        changes_need_key: config.admin.require_key,
         tls: tls.map(|(certificate, key)| TlsConfig {
             certificate,
             key,

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use environment::clock::SystemClock;
 use environment::config::Config;
-use environment::exit::{Exit, OrProblem as _, Problem};
-use environment::secrets::{read_api_key, read_token};
+use environment::exit::{Exit, OrProblem as _, Problem, chain};
+use environment::secrets::{read_bearer_token, read_token};
 use gateway::WebhookSigner;
 use http::StatusCode;
 use http::header::RETRY_AFTER;
@@ -36,7 +36,11 @@ impl Credentials {
     /// # Errors
     /// If a file cannot be read, or its content is not valid.
     pub(crate) fn read(config: &Config) -> Result<Self, Problem> {
-        let token = config.secrets.usage_sink_token.as_deref().map(read_api_key);
+        let token = config
+            .secrets
+            .usage_sink_token
+            .as_deref()
+            .map(read_bearer_token);
         let token = token
             .transpose()
             .or_problem(Exit::Config, || "cannot read a secret")?;
@@ -88,7 +92,7 @@ impl Webhook {
                 Err(send_error(&answer))
             }
             Err(error) => {
-                tracing::warn!(%error, "the usage sink did not answer");
+                tracing::warn!(error = chain(&error), "the usage sink did not answer");
                 Err(SendError::Sink(None))
             }
         }

@@ -16,6 +16,7 @@ mod bill;
 mod certificates;
 mod command_line;
 mod copies;
+mod credentials;
 mod cycles;
 mod damaged;
 mod data_of_releases;

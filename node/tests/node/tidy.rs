@@ -213,7 +213,13 @@ fn metrics_in(text: &str) -> Vec<String> {
             .iter()
             .any(|prefix| word.starts_with(prefix))
     };
-    text.split(word).filter(ours).map(str::to_owned).collect()
+    // The label that the scrape configuration adds, and the names of recording rules.
+    let is_metric = |word: &&str| *word != "psp_cluster" && !word.contains(':');
+    text.split(word)
+        .filter(ours)
+        .filter(is_metric)
+        .map(str::to_owned)
+        .collect()
 }
 
 #[test]

@@ -233,8 +233,8 @@ pub(crate) async fn create_join_token(
     uses: u32,
 ) -> Result<JoinToken, ClusterChangeError> {
     let authority = inner
-        .authority
-        .as_ref()
+        .credentials
+        .authority()
         .ok_or(ClusterChangeError::NoAuthority)?
         .fingerprint();
     let token = JoinToken::new(rand::random(), authority);
@@ -339,8 +339,8 @@ async fn grant(
     request: AdmissionRequest,
 ) -> Result<Bytes, ClusterChangeError> {
     let authority = inner
-        .authority
-        .as_ref()
+        .credentials
+        .authority()
         .ok_or(ClusterChangeError::NoAuthority)?;
     let rebuilt = from.filter(|node| request.replaces == Some(*node));
     // Nodes of version 0.1.0 use the request id as it is. While the cluster may have such nodes, another attempt of
@@ -428,7 +428,7 @@ async fn grant(
     Ok(codec::encode(&Admission {
         node,
         certificate: Blob(certificate.into()),
-        authority: Blob(Bytes::copy_from_slice(authority.certificate())),
+        authority: Blob(authority.trusted().into()),
         meta,
     }))
 }

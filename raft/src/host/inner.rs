@@ -21,6 +21,7 @@ use tokio_util::task::TaskTracker;
 use super::address::Addresses;
 use super::compact::Compactor;
 use super::config::{AttachedService, FirstNodes, Tuning};
+use super::credentials::Credentials;
 use super::departure::Departures;
 use super::health::{Health, LATE_PERCENT};
 use super::hello::Program;
@@ -45,7 +46,6 @@ use crate::replica_server::ReplicaServer;
 use crate::shard::EventSink;
 use crate::sleep::SleepWatch;
 use crate::transport::Transport;
-use crate::transport::ca::Authority;
 use crate::watch;
 
 /// A replica that is open.
@@ -140,8 +140,7 @@ pub(crate) struct Inner {
     pub(crate) translate: BTreeMap<String, String>,
     pub(crate) addresses: Addresses,
     pub(crate) tuning: Tuning,
-    /// The cluster's certificate authority. `None` on nodes that do not have its key, and so cannot admit others.
-    pub(crate) authority: Option<Arc<Authority>>,
+    pub(crate) credentials: Credentials,
     /// `None` once the host has stopped.
     pub(crate) log: Mutex<Option<LogEngine>>,
     pub(crate) space: Arc<DiskSpace>,

@@ -1,20 +1,20 @@
-//! Maintenance, once a second: sweeps, snapshots, purges, flushes, and the cluster map.
+//! Maintenance, once a second: sweeps, snapshots, purges, flushes, metrics, and the cluster map.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::id::GroupId;
-use model::meta::MetaState;
+use model::meta::{MetaState, NodeRole};
 use openraft::async_runtime::watch::WatchReceiver;
 use storage::state::FlushPolicy;
 use tokio::time::Instant;
 
 use super::inner::{Inner, OpenReplica};
 use super::{address, copies, groups, repair, upgrade};
-use crate::blocking::blocking;
+use crate::blocking::{blocking, runs_inline};
 use crate::error::Fatal;
-use crate::group::barrier;
-use crate::metrics::{self, LogMetrics};
+use crate::group::{barrier, view_of};
+use crate::metrics::{self, Contents, LogMetrics};
 use crate::node_files::ClusterMap;
 use crate::watch;
 
@@ -27,6 +27,12 @@ const MAX_META_AGE: Duration = Duration::from_secs(10);
 pub(super) const KEPT_ENTRIES: u64 = 64;
 /// After so many rounds in a row in which a state could not be flushed, the node ends.
 const MAX_FLUSH_FAILURES: u32 = 3;
+/// The shortest pause between two measurements of the replicas' sizes.
+const SIZES_INTERVAL: Duration = Duration::from_secs(15);
+/// The longest one: a disk that hung once must not stop the measurements for hours.
+const MAX_SIZES_INTERVAL: Duration = Duration::from_mins(5);
+/// The pause is so many times as long as the measurement before it, whose cost grows with the number of tenants.
+const SIZES_PAUSE_FACTOR: u32 = 200;
 
 /// Sweeps the shards that this node leads: each handles what is due at its log time, such as expired sessions.
 pub(crate) async fn sweep(inner: Arc<Inner>) {
@@ -58,6 +64,10 @@ async fn is_isolated(inner: &Inner) -> bool {
 /// Limits the size of the log, and of what a restart must replay.
 pub(crate) async fn limit_log(inner: Arc<Inner>) {
     let figures = LogMetrics::new();
+    // A simulation has no recorder, and its course must not depend on reads that only metrics need.
+    if !runs_inline() {
+        inner.tasks.spawn(report_sizes(Arc::clone(&inner)));
+    }
     let mut failures = 0;
     while inner.pause(INTERVAL).await {
         let seen = inner
@@ -106,6 +116,43 @@ pub(crate) async fn limit_log(inner: Arc<Inner>) {
                     inner.fail(fatal);
                 }
             }
+        }
+    }
+}
+
+/// Sets the metrics for the sizes of the region and of each replica. It is a task of its own, so that it delays no purge.
+async fn report_sizes(inner: Arc<Inner>) {
+    let mut pause = INTERVAL;
+    while inner.pause(pause).await {
+        let began = Instant::now();
+        let host = Arc::clone(&inner);
+        if let Err(error) = blocking(move || measure_sizes(&host)).await {
+            tracing::error!(%error, "measuring the replicas failed");
+        }
+        let paced = began.elapsed().saturating_mul(SIZES_PAUSE_FACTOR);
+        pause = paced.clamp(SIZES_INTERVAL, MAX_SIZES_INTERVAL);
+    }
+}
+
+fn measure_sizes(inner: &Inner) {
+    let map = inner.map();
+    let own_role = map.nodes.get(&inner.me).map(|node| node.role);
+    if own_role == Some(NodeRole::Store) {
+        let members = map
+            .nodes
+            .values()
+            .filter(|node| node.region == inner.region && node.role == NodeRole::Store);
+        metrics::set_region_nodes(inner.region, members.count());
+    }
+    for opened in inner.replicas_in_turn() {
+        let Ok(view) = view_of(&opened.replica) else {
+            continue;
+        };
+        let group = opened.replica.parts.group;
+        let disk_bytes = opened.replica.parts.store.current().stats().disk_bytes;
+        match Contents::read(&view) {
+            Ok(contents) => metrics::set_sizes(group, disk_bytes, &contents),
+            Err(error) => tracing::debug!(%group, %error, "sessions cannot be counted"),
         }
     }
 }

@@ -28,6 +28,7 @@
 //! | `membership.rs`, `meta_change.rs` | admitting, draining and removing nodes; proposing a change of the meta group |
 //! | `removal.rs`, `recovery.rs` | removing nodes; continuing with one node after a majority is lost for good |
 //! | `admit.rs`, `join_attempt.rs`, `token.rs` | joining; what a joining node saves; join tokens |
+//! | `valid_tokens.rs`, `credentials.rs` | listing and revoking join tokens; the authority's key, and the nodes' reports of their credentials |
 //! | `replacement.rs` | which node a joining one may replace |
 //! | `permission.rs`, `upgrade.rs` | what an edge may change in the meta group; raising the cluster's format |
 //! | `status.rs`, `hashes.rs`, `inspect.rs` | the cluster's status; hashes of the replicas; what a simulation sees |
@@ -45,6 +46,7 @@ mod compact;
 mod config;
 mod copies;
 mod copy_detection;
+mod credentials;
 mod departure;
 mod first_plans;
 mod founding;
@@ -90,6 +92,7 @@ mod startup_stores;
 mod status;
 mod token;
 mod upgrade;
+mod valid_tokens;
 
 pub use admit::{ClusterChangeError, JoinRequest, Joined, join, known_peers, rejoin};
 pub use compact::CompactReport;
@@ -102,6 +105,7 @@ pub use replacement::REPLACEMENT_REFUSED;
 pub use scrub::{ScrubPace, ScrubReport};
 pub use start::{Attach, Connect};
 pub use token::{BadToken, JoinToken, TokenScope};
+pub use valid_tokens::ValidToken;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

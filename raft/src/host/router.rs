@@ -247,6 +247,7 @@ impl InboundHandler for Router {
             kinds::PROCESS_AGE => copy_detection::answer_process_age(&host.0, &request, reply),
             kinds::UPGRADE => host.upgrade(request.from, reply),
             kinds::LOAD => reply.send(Ok(load::answer(&host.0))),
+            kinds::CREDENTIALS => reply.send(Ok(host.0.credentials.report())),
             kinds::RELEASE => host.release(request, reply),
             kinds::SERVICE => host.service(request, reply),
             kinds::RELAY => host.relayed_call(request, reply),

@@ -98,6 +98,7 @@ impl DiskSpace {
     pub(crate) fn measure(&self, folder: &Path) {
         if let Some((size, free)) = size_and_free(folder) {
             self.set_free_bytes(size, free);
+            crate::metrics::set_disk(size, free, reserve(size));
         }
     }
 

@@ -94,7 +94,7 @@ impl Host {
             addresses: address::Addresses::new(config.address),
             copy_pace: Arc::new(CopyPace::new(config.tuning.copy_rate)),
             tuning: config.tuning,
-            authority: config.authority,
+            credentials: super::credentials::Credentials::new(config.authority),
             log: Mutex::new(Some(opened.log)),
             space: Arc::default(),
             state: engines.state,

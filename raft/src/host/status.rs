@@ -53,7 +53,7 @@ pub(crate) fn status(inner: &Arc<Inner>) -> ClusterStatus {
     ClusterStatus {
         regions: map.regions.iter().map(region).collect(),
         cluster: hex::encode(map.cluster),
-        may_admit: inner.authority.is_some(),
+        may_admit: inner.credentials.authority().is_some(),
         node: inner.me.0,
         region: inner.region.get(),
         shards: inner.shards_of_region(),

@@ -85,10 +85,21 @@ impl JoinToken {
         text
     }
 
+    /// The id under which a token with this scope is listed. It is no secret.
+    #[must_use]
+    pub fn id(&self, lets_in: TokenScope) -> String {
+        id_of(&self.hash(lets_in))
+    }
+
     /// The hash that the meta group stores for a token with this scope.
     pub(super) fn hash(&self, lets_in: TokenScope) -> [u8; 32] {
         lets_in.hash(&self.secret)
     }
+}
+
+/// The id of the token with this hash.
+pub(super) fn id_of(hash: &[u8; 32]) -> String {
+    hex::encode(&hash[..8])
 }
 
 /// A text that is no join token.

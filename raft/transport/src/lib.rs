@@ -80,7 +80,7 @@ pub use queue::LaneLimits;
 pub use reply::{Reply, ReplyFuture};
 pub use reply_queue::ReplyLimits;
 pub use stream::{ByteStream, ByteStreamReader, ByteStreamWriter, StreamBroken};
-pub use tls::TlsError;
+pub use tls::{TlsError, check as check_identity};
 
 /// A node's transport. Clones are the same transport.
 ///
@@ -167,6 +167,18 @@ impl Transport {
     /// use.
     pub fn set_identity(&self, identity: &ca::Identity) -> Result<(), TlsError> {
         self.0.shared.backend.set_identity(identity)
+    }
+
+    /// Closes all connections, so that each peer must show its certificate again.
+    pub fn reconnect(&self) {
+        let dialed = self.0.all_connections().into_iter().map(|peer| peer.node);
+        for node in dialed.chain(self.0.shared.accepted.nodes()) {
+            self.0.close_connections(
+                node,
+                close_codes::REPLACED,
+                b"the trusted authorities have changed",
+            );
+        }
     }
 
     /// Whether a connection that `node` dialed is open.

@@ -72,6 +72,15 @@ impl Accepted {
         of_node.any(|(_, _, connection)| connection.end().is_none())
     }
 
+    /// The dialer of each connection.
+    pub(crate) fn nodes(&self) -> Vec<NodeId> {
+        self.open
+            .lock()
+            .values()
+            .map(|(node, _, _)| *node)
+            .collect()
+    }
+
     pub(crate) fn close_all(&self, node: NodeId, code: VarInt, reason: &[u8]) {
         for (_, _, connection) in self.open.lock().values().filter(|(n, _, _)| *n == node) {
             connection.close(code, reason);

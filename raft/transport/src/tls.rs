@@ -82,10 +82,7 @@ pub(crate) struct Tls {
 
 impl Tls {
     pub(crate) fn new(identity: &Identity) -> Result<Self, TlsError> {
-        let mut roots = RootCertStore::empty();
-        roots
-            .add(identity.authority().clone())
-            .map_err(failed("the authority's certificate cannot be trusted"))?;
+        let roots = roots(identity)?;
         let roots = Arc::new(roots);
         // The chain includes the authority's certificate, for joining processes that know only its fingerprint.
         let chain = vec![identity.certificate().clone(), identity.authority().clone()];
@@ -100,17 +97,27 @@ impl Tls {
 
 /// Checks that other nodes accept this node's certificate now: the authority in the identity has signed it, and it has
 /// not expired.
-pub(crate) fn check(identity: &Identity) -> Result<(), TlsError> {
-    let mut roots = RootCertStore::empty();
-    roots
-        .add(identity.authority().clone())
-        .map_err(failed("the authority's certificate cannot be trusted"))?;
+///
+/// # Errors
+/// Why they would refuse it.
+pub fn check(identity: &Identity) -> Result<(), TlsError> {
+    let roots = roots(identity)?;
     WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&PROVIDER))
         .build()
         .map_err(failed("the verifier of client certificates cannot be made"))?
         .verify_client_cert(identity.certificate(), &[], UnixTime::now())
         .map(drop)
         .map_err(failed("other nodes would refuse the certificate"))
+}
+
+fn roots(identity: &Identity) -> Result<RootCertStore, TlsError> {
+    let mut roots = RootCertStore::empty();
+    for authority in identity.trusted() {
+        roots
+            .add(authority.clone())
+            .map_err(failed("the authority's certificate cannot be trusted"))?;
+    }
+    Ok(roots)
 }
 
 fn key(identity: &Identity) -> PrivateKeyDer<'static> {

@@ -33,7 +33,7 @@ use crate::state::{self, Key, StateError, StateRead, StateWrite};
 const BEFORE_ENTRIES: u16 = 5;
 
 /// The number of the draft of [`Format::NEWEST`]. A release sets it to `None`.
-pub const DRAFT: Option<u16> = Some(10);
+pub const DRAFT: Option<u16> = Some(11);
 
 /// The number of a format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -113,6 +113,8 @@ impl Format {
     pub const RECORD_GROUPS: Self = Self(15);
     /// Backups have audit logs, run by a schedule, and can be restored over sessions.
     pub const BACKUP_SERVICE: Self = Self(15);
+    /// The end of a join token can be changed also while the most tokens are valid.
+    pub const REVOKED_TOKENS: Self = Self(15);
 
     /// The draft of this format that this program writes; `None` if the format is released.
     #[must_use]

@@ -119,7 +119,7 @@ impl Generator {
         let errors: &[(bool, &[u16])] = &[
             (true, &[405]),
             (!route.handler.is_probe(), &[400, 404, 408, 500, 503]),
-            (changes, &[403]),
+            (changes, &[401, 403]),
             (route.handler.signs_in().is_some(), &[401, 403, 429, 504]),
             (needs_key, &[401, 422, 504]),
             (needs_key && changes, &[429, 507]),

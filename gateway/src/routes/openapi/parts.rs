@@ -64,8 +64,9 @@ const DATE: &str = r#"{"type": "string", "format": "date"}"#;
 const YEAR_AND_MONTH: &str = r#"{"type": "string", "pattern": "^[0-9]{4}-(0[1-9]|1[0-2])$"}"#;
 
 /// The parameters of paths, which a row names in braces.
-pub(super) const IN_PATHS: &[Parameter] =
-    &[ID, VERSION, KEY, WEBHOOK, MONTH, TENANT, PLAN, NODE, GROUP];
+pub(super) const IN_PATHS: &[Parameter] = &[
+    ID, VERSION, KEY, WEBHOOK, MONTH, TENANT, PLAN, NODE, GROUP, JOIN_TOKEN,
+];
 
 parameters! {
     /// An id. A session can also be `@NAME`, with 1 to 128 of A-Z, a-z, 0-9, `.`, `_` and `-`, and after the first
@@ -87,6 +88,8 @@ parameters! {
     NODE: path "node" as NodeId, COUNT;
     /// A group's name, as in `meta` or `r0-s3`.
     GROUP: path "group" as Group, TEXT;
+    /// A join token's id.
+    JOIN_TOKEN: path "token", TEXT;
 
     /// Carries out the request only if the session has one of these versions. The suffix of an ETag is ignored.
     IF_MATCH: header "If-Match" as IfMatch, TEXT;
@@ -197,7 +200,7 @@ parameters! {
     AFTER_RECORD: query "after", COUNT_FROM_ZERO;
     /// The name of the last tenant of the previous page.
     AFTER_TENANT: query "after", TEXT;
-    /// Removes the node even if the remaining nodes have no majority.
+    /// Removes the node even if no majority, a single node, or no node with `ca.key` remains.
     FORCE: query "force", r#"{"type": "boolean", "default": false}"#;
     /// Exports only what has changed since this time, in milliseconds since 1970.
     CHANGED_SINCE: query "since", COUNT;

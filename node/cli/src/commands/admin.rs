@@ -32,13 +32,26 @@ pub(super) async fn status(
     servers: &Http,
     dev: Option<&DevFile>,
     output: Output,
+    check: bool,
 ) -> Result<(), Problem> {
     let whole = cluster_status(servers).await?;
-    let positions = dev_positions(&whole, dev);
-    if output == Output::Table {
-        return print(&tables(&whole, &positions));
+    print_status(&whole, dev, output)?;
+    if check {
+        super::health_check::check(servers, &whole).await?;
     }
-    let mut status = to_json(&whole);
+    Ok(())
+}
+
+fn print_status(
+    whole: &ClusterStatus,
+    dev: Option<&DevFile>,
+    output: Output,
+) -> Result<(), Problem> {
+    let positions = dev_positions(whole, dev);
+    if output == Output::Table {
+        return print(&tables(whole, &positions));
+    }
+    let mut status = to_json(whole);
     for (at, position) in positions.iter().enumerate() {
         if let Some(position) = position {
             status["nodes"][at]["devNode"] = to_json(position);
@@ -62,7 +75,9 @@ fn dev_positions(whole: &ClusterStatus, dev: Option<&DevFile>) -> Vec<Option<u16
 pub(super) async fn scrub(servers: &Http, output: Option<Output>) -> Result<(), Problem> {
     let whole = cluster_status(servers).await?;
     for node in present_nodes(&whole) {
-        let report = report_of(servers, &node.admin, Method::POST, SCRUB).await?;
+        let Some(report) = begin(servers, node, SCRUB).await? else {
+            continue;
+        };
         print_report(node.id, report, output)?;
     }
     Ok(())
@@ -74,7 +89,9 @@ pub(super) async fn compact(servers: &Http, output: Option<Output>) -> Result<()
     let whole = cluster_status(servers).await?;
     for node in present_nodes(&whole) {
         progress::say(&format!("compacting node {}", node.id));
-        let begun = report_of(servers, &node.admin, Method::POST, COMPACT).await?;
+        let Some(begun) = begin(servers, node, COMPACT).await? else {
+            continue;
+        };
         let begun: CompactStatus = typed(&begun)?;
         let mut idle = 0;
         let report = loop {
@@ -105,6 +122,32 @@ fn present_nodes(whole: &ClusterStatus) -> impl Iterator<Item = &NodeStatus> {
     }
     let nodes = whole.nodes.iter();
     nodes.filter(|node| !node.lost && !node.admin.is_empty())
+}
+
+/// Starts a scrub or a compaction. An edge does not get the operator's key: `None` if it insists on it.
+async fn begin(servers: &Http, node: &NodeStatus, path: &str) -> Result<Option<Value>, Problem> {
+    if node.role != client::EDGE {
+        return report_of(servers, &node.admin, Method::POST, path)
+            .await
+            .map(Some);
+    }
+    match report_of(
+        &servers.clone().with_key_for_changes(None),
+        &node.admin,
+        Method::POST,
+        path,
+    )
+    .await
+    {
+        Err(problem) if problem.exit() == Exit::Refused => {
+            console::note(&format!(
+                "node {} is an edge that takes no changes, and is left out",
+                node.id
+            ));
+            Ok(None)
+        }
+        begun => begun.map(Some),
+    }
 }
 
 async fn report_of(

@@ -15,8 +15,8 @@ use super::profile::Profiles;
 use client::{Http, Writes};
 use environment::config::Span;
 use environment::dev_file::{DevFile, DevFileNode};
-use environment::exit::{Exit, OrProblem as _, Problem};
-use environment::secrets;
+use environment::exit::{Exit, OrProblem as _, Problem, chain};
+use environment::{console, secrets};
 
 /// The settings of one run of a client command.
 pub(crate) struct Context {
@@ -113,21 +113,35 @@ impl Context {
         Ok(Http::new(servers, Some(key))?.counting(self.writes.clone()))
     }
 
-    /// The admin listeners, with the API key if there is one.
+    /// The admin listeners, with the API key if there is one. Changes carry the operator's key, if there is one.
     pub(super) fn admin(&self) -> Result<Http, Problem> {
-        self.admin_with(self.api_key()?)
+        // The command may not need it.
+        let operator = self.operator_key().unwrap_or_else(|problem| {
+            console::note(&chain(&problem));
+            None
+        });
+        Ok(self
+            .admin_with(self.api_key()?)?
+            .with_key_for_changes(operator))
+    }
+
+    fn operator_key(&self) -> Result<Option<SecretString>, Problem> {
+        if let Some(file) = &self.target.operator_key_file {
+            let keys = secrets::read_operator_keys(file)
+                .or_problem(Exit::Config, || "cannot read the operator's key")?;
+            return Ok(keys.into_iter().next());
+        }
+        let recorded = self.dev.as_ref().map(|dev| dev.operator_key.as_str());
+        key(
+            None,
+            self.target.operator_key.as_deref().or(recorded),
+            "the operator's key",
+        )
     }
 
     /// The admin listeners, with the operator's key.
     pub(crate) fn operator(&self) -> Result<Http, Problem> {
-        let recorded = self.dev.as_ref().map(|dev| dev.operator_key.as_str());
-        let text = self.target.operator_key.as_deref().or(recorded);
-        let key = key(
-            self.target.operator_key_file.as_deref(),
-            text,
-            "the operator's key",
-        )?;
-        let key = key.ok_or_else(|| {
+        let key = self.operator_key()?.ok_or_else(|| {
             Problem::new(Exit::Usage, "no operator's key was given")
                 .hint("--operator-key-file FILE, or the variable PSP_OPERATOR_KEY")
         })?;

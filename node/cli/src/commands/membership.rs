@@ -3,15 +3,17 @@
 use api::admin::{JoinToken, JoinTokenInput};
 use api::to_json;
 use http::Method;
+use model::status::ClusterStatus;
 use serde_json::json;
 
 use super::node_wait::{Goal, NodeWait};
 use super::{Context, output};
 use client::{Call, Http, send, storage_nodes, typed};
+use environment::console;
 use environment::exit::{Exit, Problem};
 
 /// Path that makes join tokens.
-const TOKENS: &str = "/admin/v1/join-tokens";
+pub(super) const TOKENS: &str = "/admin/v1/join-tokens";
 /// Path of the nodes. The path of one node has its id at the end.
 const NODES: &str = "/admin/v1/nodes";
 /// Longest validity of a token for one node, in minutes.
@@ -39,6 +41,12 @@ pub(super) async fn join_token(context: &Context, request: &JoinTokenInput) -> R
         refuse_while_founding(&servers).await?;
     }
     let made = make_join_token(&servers, request).await?;
+    if !made.id.is_empty() {
+        console::note(&format!(
+            "`pspd node revoke-token {}` revokes this token",
+            made.id
+        ));
+    }
     output::text(&made.token, &to_json(&made), context.output())
 }
 
@@ -47,7 +55,7 @@ async fn refuse_while_founding(servers: &Http) -> Result<(), Problem> {
     let answer = servers
         .call(&Call::new(Method::GET, client::CLUSTER))
         .await?;
-    let cluster: model::status::ClusterStatus = typed(&client::json_of(&answer)?)?;
+    let cluster: ClusterStatus = typed(&client::json_of(&answer)?)?;
     let Some(new) = cluster
         .regions
         .iter()
@@ -97,7 +105,28 @@ pub(super) async fn remove(context: &Context, id: u64, how: Removal) -> Result<(
     };
     let query = if how.force { "?force=true" } else { "" };
     let path = format!("{NODES}/{id}{query}");
+    let before: ClusterStatus = typed(&client::json_of(
+        &servers
+            .call(&Call::new(Method::GET, client::CLUSTER))
+            .await?,
+    )?)?;
     servers.call(&Call::new(Method::DELETE, &path)).await?;
+    let stores = || {
+        before
+            .nodes
+            .iter()
+            .filter(|node| node.role != client::EDGE && node.phase != "leaving")
+    };
+    if let Some(removed) = stores().find(|node| node.id == id)
+        && stores()
+            .filter(|node| node.region == removed.region)
+            .count()
+            <= 3
+    {
+        console::note(
+            "the region is left with fewer than three nodes, and stops when one of them fails: let another node join",
+        );
+    }
     if let Some(waiting) = waiting {
         waiting.until(Goal::Gone, context.deadline()).await?;
     }

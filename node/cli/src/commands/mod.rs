@@ -20,8 +20,10 @@ mod account;
 mod admin;
 pub(crate) mod args;
 mod context;
+mod credentials;
 mod dollars;
 mod file;
+mod health_check;
 mod master_key;
 mod membership;
 mod node_wait;
@@ -49,7 +51,10 @@ pub(crate) use webhook::run as webhook;
 pub(crate) async fn cluster(context: &Context, command: ClusterCommand) -> Result<(), Problem> {
     let servers = context.admin()?;
     match command {
-        ClusterCommand::Status { output } => admin::status(&servers, context.dev(), output).await,
+        ClusterCommand::Status { output, check } => {
+            admin::status(&servers, context.dev(), output, check).await
+        }
+        ClusterCommand::Credentials => credentials::show(context).await,
         ClusterCommand::Scale { output } => scale::status(&servers, output).await,
         ClusterCommand::Upgrade => {
             admin::upgrade(&storage_nodes(servers).await, context.output()).await
@@ -151,6 +156,8 @@ pub(crate) async fn node(context: &Context, command: NodeCommand) -> Result<(), 
             };
             membership::join_token(context, &token).await
         }
+        NodeCommand::JoinTokens => credentials::list_tokens(context).await,
+        NodeCommand::RevokeToken { id } => credentials::revoke_token(context, &id).await,
         NodeCommand::Scrub => admin::scrub(&context.admin()?, output).await,
         NodeCommand::Compact => admin::compact(&context.admin()?, output).await,
         NodeCommand::Drain { id, wait } => membership::drain(context, id, wait).await,

@@ -213,6 +213,9 @@ pub(crate) async fn key(context: &Context, command: KeyCommand) -> Result<(), Pr
             let path = format!("keys/{}", percent_encode(&id));
             Account::open(context, tenant).await?.delete(&path).await?
         }
+        KeyCommand::NewSecret { file } => {
+            return super::credentials::add_secret(&file, context.output());
+        }
         KeyCommand::NewMaster { file } => return master_key::add(&file, context.output()),
         KeyCommand::RotateMaster { number, output } => {
             let servers = client::storage_nodes(context.admin()?).await;

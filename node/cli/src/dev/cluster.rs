@@ -92,8 +92,10 @@ pub(super) fn api_key(layout: &Layout) -> Result<SecretString, Problem> {
 
 /// The operator's key.
 pub(super) fn operator_key(layout: &Layout) -> Result<SecretString, Problem> {
-    secrets::read_api_key(&layout.secret("operator-key"))
-        .or_problem(Exit::Config, || "cannot read the operator's key")
+    let keys = secrets::read_operator_keys(&layout.secret("operator-key"));
+    Ok(keys
+        .or_problem(Exit::Config, || "cannot read the operator's key")?
+        .swap_remove(0))
 }
 
 /// Whether the node's disk was wiped and the node has not joined again yet.

@@ -297,7 +297,10 @@ impl Supervisor {
     }
 
     fn client(&self) -> Http {
-        self.http.clone().with_servers(self.admin_urls())
+        self.http
+            .clone()
+            .with_servers(self.admin_urls())
+            .with_key_for_changes(cluster::operator_key(&self.layout).ok())
     }
 
     fn fetch_token(&mut self, node: u16) {

@@ -44,14 +44,16 @@ pub struct Config {
     /// Folder for the node's log, state and snapshots. Each node needs a folder of its own.
     pub data: PathBuf,
     /// Number of threads that serve requests, at least 1. Use 1 if the node shares its machine with others. Default:
-    /// `2`.
-    #[serde(default = "default_worker_threads")]
-    pub worker_threads: NonZeroUsize,
+    /// one for each processor that the node may use, and at least 2.
+    pub worker_threads: Option<NonZeroUsize>,
     /// Addresses on which the node listens.
     pub listen: Listen,
     /// Addresses at which others reach the node. Default: the addresses in `listen`.
     #[serde(default)]
     pub advertise: Advertise,
+    /// Protection of the admin listener.
+    #[serde(default)]
+    pub admin: AdminConfig,
     /// The cluster that the node belongs to.
     pub cluster: ClusterConfig,
     /// Files with keys and certificates.
@@ -95,8 +97,8 @@ pub struct Listen {
     /// For clients: HTTP/1.1 and HTTP/2 on TCP. With a certificate (`secrets.tls_certificate`) also HTTP/3, on the UDP
     /// port with the same number.
     pub http: SocketAddr,
-    /// For probes, metrics and administration (`/livez`, `/readyz`, `/metrics`, `/admin/v1/*`), on TCP. Most of it
-    /// needs no credential: use an address on a private network.
+    /// For probes, metrics and administration (`/livez`, `/readyz`, `/metrics`, `/admin/v1/*`), on TCP. It has no
+    /// TLS, and most reads need no credential: use an address on a private network.
     pub admin: SocketAddr,
     /// For other nodes: QUIC with mutual TLS, on UDP.
     pub peer: SocketAddr,
@@ -115,6 +117,15 @@ pub struct Advertise {
     /// Address of the peer listener, as `host:port`. The host may be a DNS name, which other nodes resolve again while
     /// the node does not answer.
     pub peer: Option<String>,
+}
+
+/// Protection of the admin listener.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct AdminConfig {
+    /// Whether every change needs the operator's key. Turn it on: without it, each client that can scrape the metrics can
+    /// also add and remove nodes, and the node warns of that at its start. Default: `false`.
+    pub require_key: bool,
 }
 
 /// Files with keys and certificates. The node refuses a file that others than its owner and its group can read, or that
@@ -136,13 +147,15 @@ pub struct SecretFiles {
     #[serde(default)]
     pub master_key_command: Vec<String>,
     /// File with the cluster secret: 64 hexadecimal digits, the same on every node. It authenticates consistency tokens
-    /// and list cursors, signs exports, and seals the console's cookies and links.
+    /// and list cursors, signs exports, and seals the console's cookies and links. Each
+    /// [replacement](credentials.md) adds a line.
     pub cluster_secret: PathBuf,
     /// File with the API key of `default`, the cluster's own tenant: at least 22 letters, digits, `-`, `_` or `.`, the
     /// same on every node.
     pub api_key: PathBuf,
     /// File with the operator's key, in the form of an API key, the same on every node. It opens the administration of
-    /// tenants, plans and backups on the admin listener. Without it, tenants cannot be created.
+    /// tenants, plans and backups on the admin listener. Without it, tenants cannot be created. It has two lines while it is
+    /// [replaced](credentials.md).
     #[serde(default)]
     pub operator_key: Option<PathBuf>,
     /// File with a token that is sent to `usage.sink` as a bearer token. Default: no token.
@@ -268,10 +281,6 @@ impl Default for StopLimits {
     }
 }
 
-fn default_worker_threads() -> NonZeroUsize {
-    NonZeroUsize::new(2).expect("not zero")
-}
-
 impl Config {
     /// Reads the configuration from all sources, resolves relative paths and checks the values.
     ///
@@ -368,6 +377,12 @@ impl Config {
                     || self.secrets.operator_key.is_some()
                     || self.cluster.role == Role::Edge,
                 "backup.to needs secrets.operator_key",
+            ),
+            (
+                !self.admin.require_key
+                    || self.secrets.operator_key.is_some()
+                    || self.cluster.role == Role::Edge,
+                "admin.require_key needs secrets.operator_key",
             ),
             (
                 self.storage.memory.0 >= 16 << 20,

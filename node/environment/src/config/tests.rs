@@ -63,7 +63,7 @@ fn arguments_win_over_variables_and_those_over_the_file() {
     source.settings[1] = "stop.drain=250ms".into();
     let config = Config::load(&source).unwrap();
     assert_eq!(config.listen.http.port(), 2);
-    assert_eq!(config.worker_threads.get(), 7);
+    assert_eq!(config.worker_threads.unwrap().get(), 7);
     assert_eq!(config.stop.drain.0, Duration::from_millis(250));
 }
 

@@ -133,6 +133,7 @@ struct MasterKeys {
     removed: Vec<MasterKey>,
     /// Whether the key that the cluster uses is missing.
     lacks: bool,
+    is_confirmed: bool,
     /// Numbers of missing keys that were needed, at most [`MAX_MISSING_KEYS`].
     missing: BTreeSet<u32>,
 }
@@ -158,6 +159,7 @@ impl KeyRing {
             older: others,
             removed: Vec::new(),
             lacks: false,
+            is_confirmed: false,
             missing: BTreeSet::new(),
         };
         Self {
@@ -231,20 +233,33 @@ impl KeyRing {
     }
 
     /// Whether the key that the cluster uses was missing when this was last checked.
-    pub(crate) fn lacks_cluster_key(&self) -> bool {
+    #[must_use]
+    pub fn lacks_cluster_key(&self) -> bool {
         self.masters.read().lacks
+    }
+
+    /// Whether the key that wraps has been found to be the cluster's, at any time since the start.
+    #[must_use]
+    pub fn is_confirmed(&self) -> bool {
+        self.masters.read().is_confirmed
+    }
+
+    /// Notes that the key that wraps cannot become the first one of a new cluster. Returns whether that is news.
+    pub(crate) fn note_outvoted(&self) -> bool {
+        !std::mem::replace(&mut self.masters.write().lacks, true)
     }
 
     /// Wraps by this key from now on. Returns whether this node has the key.
     pub(crate) fn use_key(&self, wanted: &MasterKeyId) -> bool {
         let mut ring = self.masters.write();
         if ring.current.as_ref().map(MasterKey::name) == Some(*wanted) {
-            ring.lacks = false;
+            (ring.lacks, ring.is_confirmed) = (false, true);
             return true;
         }
         let at = ring.older.iter().position(|key| key.name() == *wanted);
         ring.lacks = at.is_none();
         let Some(at) = at else { return false };
+        ring.is_confirmed = true;
         let next = ring.older.swap_remove(at);
         let before = ring.current.replace(next);
         ring.older.extend(before);
@@ -278,7 +293,14 @@ impl KeyRing {
             self.count_missing(id);
             SealError::NoMasterKey(id)
         })?;
-        open_secret(&wrapping, kind, id, owner, form)
+        // With a wrong key, intact data looks damaged.
+        open_secret(&wrapping, kind, id, owner, form).map_err(|error| {
+            if self.lacks_cluster_key() {
+                SealError::NoMasterKey(id)
+            } else {
+                error
+            }
+        })
     }
 }
 

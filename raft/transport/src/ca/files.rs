@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 
 use super::CaError;
 
-/// The authority's certificate, in the authority's folder and in every node's.
+/// The certificates of the trusted authorities: one, or two while it is replaced. Each node's folder has the file too.
 pub(super) const CA_CERTIFICATE: &str = "ca.crt";
 
 fn read(folder: &Path, file: &'static str) -> Result<Zeroizing<Vec<u8>>, CaError> {
@@ -33,6 +33,15 @@ pub(super) fn read_certificate(
         .map_err(|_pem| CaError::Invalid("a certificate file contains no PEM certificate"))
 }
 
+/// Reads the certificates of the trusted authorities, at least one.
+pub(super) fn read_authorities(folder: &Path) -> Result<Vec<CertificateDer<'static>>, CaError> {
+    let pem = read(folder, CA_CERTIFICATE)?;
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
+    all.ok()
+        .filter(|all| !all.is_empty())
+        .ok_or(CaError::Invalid("ca.crt must contain PEM certificates"))
+}
+
 pub(super) fn read_key(folder: &Path, file: &'static str) -> Result<KeyPair, CaError> {
     let pem = read(folder, file)?;
     let text = std::str::from_utf8(&pem)
@@ -45,15 +54,18 @@ pub(super) fn write_pem(
     folder: &Path,
     file: &'static str,
     label: &str,
-    der: &[u8],
+    parts: &[impl AsRef<[u8]>],
 ) -> Result<(), CaError> {
-    let encoded = Zeroizing::new(base64::engine::general_purpose::STANDARD.encode(der));
-    let mut text = Zeroizing::new(format!("-----BEGIN {label}-----\n"));
-    for line in encoded.as_bytes().chunks(64) {
-        text.extend(line.iter().map(|byte| char::from(*byte)));
-        text.push('\n');
+    let mut text = Zeroizing::new(String::new());
+    for der in parts {
+        let encoded = Zeroizing::new(base64::engine::general_purpose::STANDARD.encode(der));
+        text.push_str(&format!("-----BEGIN {label}-----\n"));
+        for line in encoded.as_bytes().chunks(64) {
+            text.extend(line.iter().map(|byte| char::from(*byte)));
+            text.push('\n');
+        }
+        text.push_str(&format!("-----END {label}-----\n"));
     }
-    text.push_str(&format!("-----END {label}-----\n"));
     let temporary = folder.join(format!(".{file}.new"));
     let written = || -> io::Result<()> {
         match fs::remove_file(&temporary) {

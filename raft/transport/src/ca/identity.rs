@@ -65,7 +65,7 @@ impl NodeKey {
         Ok(request.der().to_vec())
     }
 
-    /// Combines the key with its certificate and the authority's certificate (both DER).
+    /// Combines the key with its certificate and those of the trusted authorities (DER, one after another).
     ///
     /// # Errors
     ///
@@ -76,7 +76,7 @@ impl NodeKey {
         certificate: Vec<u8>,
         authority: Vec<u8>,
     ) -> Result<Identity, CaError> {
-        Identity::new(cluster, certificate.into(), authority.into(), &self.0)
+        Identity::new(cluster, certificate.into(), split(authority)?, &self.0)
     }
 }
 
@@ -86,7 +86,9 @@ pub struct Identity {
     cluster: ClusterName,
     node: NodeId,
     certificate: CertificateDer<'static>,
+    /// The one of `trusted` that has signed `certificate`.
     authority: CertificateDer<'static>,
+    trusted: Vec<CertificateDer<'static>>,
     key: Zeroizing<Vec<u8>>,
 }
 
@@ -103,7 +105,7 @@ impl Identity {
     fn new(
         cluster: ClusterName,
         certificate: CertificateDer<'static>,
-        authority: CertificateDer<'static>,
+        trusted: Vec<CertificateDer<'static>>,
         key: &KeyPair,
     ) -> Result<Self, CaError> {
         let parsed = parse(&certificate)?;
@@ -116,13 +118,26 @@ impl Identity {
         let node = node_in(&certificate, &cluster).ok_or(CaError::Invalid(
             "the certificate is not that of a node of this cluster",
         ))?;
-        parse(&authority)?;
+        // If none has signed it, TLS says so.
+        let mut authority = trusted
+            .first()
+            .ok_or(CaError::Invalid("no authority is trusted"))?;
+        for candidate in &trusted {
+            if parsed
+                .verify_signature(Some(parse(candidate)?.public_key()))
+                .is_ok()
+            {
+                authority = candidate;
+            }
+        }
+        let authority = authority.clone();
         let key = Zeroizing::new(key.serialized_der().to_vec());
         Ok(Self {
             cluster,
             node,
             certificate,
             authority,
+            trusted,
             key,
         })
     }
@@ -134,11 +149,10 @@ impl Identity {
     /// [`CaError::File`] if a file cannot be read, [`CaError::Invalid`] if the files do not belong together.
     pub fn load(folder: &Path, cluster: ClusterName) -> Result<Self, CaError> {
         let certificate = files::read_certificate(folder, NODE_CERTIFICATE)?;
-        let authority = files::read_certificate(folder, CA_CERTIFICATE)?;
         Self::new(
             cluster,
             certificate,
-            authority,
+            files::read_authorities(folder)?,
             &files::read_key(folder, NODE_KEY)?,
         )
     }
@@ -149,9 +163,14 @@ impl Identity {
     ///
     /// [`CaError::File`] if the folder cannot be written.
     pub fn save(&self, folder: &Path) -> Result<(), CaError> {
-        files::write_pem(folder, NODE_KEY, "PRIVATE KEY", &self.key)?;
-        files::write_pem(folder, NODE_CERTIFICATE, "CERTIFICATE", &self.certificate)?;
-        files::write_pem(folder, CA_CERTIFICATE, "CERTIFICATE", &self.authority)
+        files::write_pem(folder, NODE_KEY, "PRIVATE KEY", &[self.key()])?;
+        files::write_pem(
+            folder,
+            NODE_CERTIFICATE,
+            "CERTIFICATE",
+            &[&self.certificate],
+        )?;
+        files::write_pem(folder, CA_CERTIFICATE, "CERTIFICATE", &self.trusted)
     }
 
     /// The node that the certificate names.
@@ -176,6 +195,19 @@ impl Identity {
     #[must_use]
     pub fn authority_fingerprint(&self) -> Fingerprint {
         Fingerprint::of(&self.authority)
+    }
+
+    /// The fingerprints of all authorities whose nodes this one accepts.
+    #[must_use]
+    pub fn trusted_fingerprints(&self) -> Vec<Fingerprint> {
+        self.trusted
+            .iter()
+            .map(|authority| Fingerprint::of(authority))
+            .collect()
+    }
+
+    pub(crate) fn trusted(&self) -> &[CertificateDer<'static>] {
+        &self.trusted
     }
 
     pub(crate) const fn certificate(&self) -> &CertificateDer<'static> {
@@ -225,4 +257,17 @@ pub(super) fn parse(der: &[u8]) -> Result<x509_parser::certificate::X509Certific
             "the certificate is followed by other bytes",
         ))
     }
+}
+
+/// Splits certificates that follow each other.
+fn split(mut bytes: Vec<u8>) -> Result<Vec<CertificateDer<'static>>, CaError> {
+    let mut all = Vec::new();
+    while !bytes.is_empty() {
+        let left = x509_parser::parse_x509_certificate(&bytes)
+            .map(|(rest, _)| rest.len())
+            .map_err(|_parse| CaError::Invalid("the bytes are not a certificate"))?;
+        let rest = bytes.split_off(bytes.len() - left);
+        all.push(std::mem::replace(&mut bytes, rest).into());
+    }
+    Ok(all)
 }

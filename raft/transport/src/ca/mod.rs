@@ -82,6 +82,8 @@ pub struct Authority {
     cluster: ClusterName,
     certificate: CertificateDer<'static>,
     issuer: Issuer<'static, KeyPair>,
+    /// All certificates of `ca.crt`, this authority's included.
+    trusted: Vec<CertificateDer<'static>>,
 }
 
 impl fmt::Debug for Authority {
@@ -117,6 +119,7 @@ impl Authority {
             .clone();
         Ok(Self {
             cluster,
+            trusted: vec![certificate.clone()],
             certificate,
             issuer: Issuer::new(params, key),
         })
@@ -128,13 +131,27 @@ impl Authority {
     ///
     /// [`CaError::File`] if a file cannot be read, [`CaError::Invalid`] if the files are not an authority of `cluster`.
     pub fn load(folder: &Path, cluster: ClusterName) -> Result<Self, CaError> {
-        let certificate = files::read_certificate(folder, CA_CERTIFICATE)?;
+        let trusted = files::read_authorities(folder)?;
         let key = files::read_key(folder, CA_KEY)?;
+        let has_key = |der: &[u8]| {
+            identity::parse(der).is_ok_and(|parsed| {
+                *parsed.public_key().subject_public_key.data == *key.der_bytes()
+            })
+        };
+        let certificate =
+            trusted
+                .iter()
+                .find(|der| has_key(der))
+                .cloned()
+                .ok_or(CaError::Invalid(
+                    "the authority's key and certificate do not belong together",
+                ))?;
         let issuer = Issuer::from_ca_cert_der(&certificate, key).map_err(CaError::Make)?;
         let authority = Self {
             cluster,
             certificate,
             issuer,
+            trusted,
         };
         authority.check()?;
         Ok(authority)
@@ -150,12 +167,6 @@ impl Authority {
         if name != Some(self.cluster.domain().as_str()) {
             return Err(CaError::Invalid("the authority belongs to another cluster"));
         }
-        let public: &[u8] = &parsed.public_key().subject_public_key.data;
-        if public != self.issuer.key().der_bytes() {
-            return Err(CaError::Invalid(
-                "the authority's key and certificate do not belong together",
-            ));
-        }
         Ok(())
     }
 
@@ -169,9 +180,9 @@ impl Authority {
             folder,
             CA_KEY,
             "PRIVATE KEY",
-            self.issuer.key().serialized_der(),
+            &[self.issuer.key().serialized_der()],
         )?;
-        files::write_pem(folder, CA_CERTIFICATE, "CERTIFICATE", &self.certificate)
+        files::write_pem(folder, CA_CERTIFICATE, "CERTIFICATE", &self.trusted)
     }
 
     /// The fingerprint of the authority's certificate, which join tokens contain.
@@ -184,6 +195,15 @@ impl Authority {
     #[must_use]
     pub fn certificate(&self) -> &[u8] {
         &self.certificate
+    }
+
+    /// The certificates of all authorities that a new node must trust: DER, one after another.
+    #[must_use]
+    pub fn trusted(&self) -> Vec<u8> {
+        self.trusted
+            .iter()
+            .flat_map(|der| der.iter().copied())
+            .collect()
     }
 
     /// The cluster of the authority.
@@ -231,7 +251,7 @@ impl Authority {
     pub fn identity(&self, node: NodeId, validity: Validity) -> Result<Identity, CaError> {
         let key = NodeKey::generate()?;
         let certificate = self.issue(&key.signing_request()?, node, validity)?;
-        key.into_identity(self.cluster.clone(), certificate, self.certificate.to_vec())
+        key.into_identity(self.cluster.clone(), certificate, self.trusted())
     }
 }
 

@@ -28,7 +28,8 @@ impl MetaState {
             set_uses(state, *expired, 0);
         }
         self.tokens.retain(|_, end| *end > now);
-        if self.tokens.len() >= MAX_TOKENS {
+        let is_change = state.format() >= Format::REVOKED_TOKENS && self.tokens.contains_key(&hash);
+        if self.tokens.len() >= MAX_TOKENS && !is_change {
             return Err(
                 "64 join tokens are valid, the most at a time: wait until one expires or is used",
             );
@@ -77,7 +78,7 @@ impl MetaState {
         }
         let end = self.tokens.get(token).copied().ok_or(INVALID_TOKEN)?;
         if end <= self.log_time {
-            return Err("the join token has expired");
+            return Err("the join token has expired, or was revoked");
         }
         if let Some(old) = replaces {
             self.node(old)?.phase = NodePhase::Leaving;
@@ -157,6 +158,25 @@ mod tests {
             MetaCommand::AddToken { hash, until },
         );
         assert_eq!(state.get(&Key::TokenUses(TOKEN)).unwrap(), None);
+    }
+
+    #[test]
+    fn a_token_is_revoked_also_while_the_most_are_valid() {
+        let mut state = cluster();
+        let mut add = |byte, until| {
+            let (hash, until) = ([byte; 32], UnixMillis(until));
+            apply(
+                &mut state,
+                Format::REVOKED_TOKENS,
+                MetaCommand::AddToken { hash, until },
+            )
+        };
+        for byte in 0..64 {
+            assert_eq!(add(byte, 10), MetaOutcome::Done);
+        }
+        assert!(matches!(add(64, 10), MetaOutcome::Refused(_)));
+        assert_eq!(add(TOKEN[0], 0), MetaOutcome::Done);
+        assert!(matches!(admit(&mut state, 1), MetaOutcome::Refused(_)));
     }
 
     #[test]

@@ -23,7 +23,7 @@ pub enum MetaCommand {
         /// Its first nodes, which hold every group.
         nodes: Vec<(NodeId, NodeAddress)>,
     },
-    /// Makes a join token valid.
+    /// Makes a join token valid, or with an end in the past revokes it.
     AddToken {
         /// Hash of the token.
         hash: [u8; 32],

@@ -29,8 +29,14 @@ pub(crate) enum ClusterCommand {
         #[arg(short, long, value_enum, default_value_t = Output::Table)]
         output: Output,
     },
+    /// Show which certificate authorities and cluster secrets each node uses. Ends with exit code 4 while the nodes differ, or
+    /// one does not use its files.
+    Credentials,
     /// Show nodes, shards, leaders, terms, log indexes, lag and the replicas that move.
     Status {
+        /// End with exit code 4 unless every node is ready, and every group has a leader and its replicas.
+        #[arg(long)]
+        check: bool,
         /// The output format.
         #[arg(short, long, value_enum, default_value_t = Output::Table)]
         output: Output,
@@ -140,6 +146,13 @@ pub(crate) enum NodeCommand {
         #[arg(long)]
         region: Option<u16>,
     },
+    /// List the join tokens that still admit nodes, without their texts.
+    JoinTokens,
+    /// Revoke a join token. Nodes that have joined with it stay.
+    RevokeToken {
+        /// Id of the token, from `pspd node join-tokens`.
+        id: String,
+    },
     /// Create the certificate authority of a new cluster, `ca.crt` and `ca.key`: once, on a machine that is kept safe.
     InitCa {
         /// Name of the cluster, the same as `cluster.name` of the nodes.
@@ -190,11 +203,11 @@ pub(crate) enum NodeCommand {
         id: u64,
     },
     /// Remove a node for good. Its replicas move to other nodes, and its id is never used again. Refused while the
-    /// remaining nodes have no majority.
+    /// remaining nodes have no majority, if its region would be left with one node, and for the last node with `ca.key`.
     Remove {
         /// Id of the node: the column NODE of `pspd cluster status`.
         id: u64,
-        /// Remove it even without a majority. The node leaves as soon as enough other nodes answer.
+        /// Remove it all the same. Without a majority, the node leaves as soon as enough other nodes answer.
         #[arg(long)]
         force: bool,
         /// Wait until the node has left, and show the progress. Without `--timeout`, for an hour.

@@ -243,6 +243,11 @@ pub(crate) enum KeyCommand {
         /// Name of the tenant.
         tenant: String,
     },
+    /// Add a new cluster secret to its file. Then copy the file to every node: they switch when all have it.
+    NewSecret {
+        /// The file, as in `secrets.cluster_secret` of a node.
+        file: PathBuf,
+    },
     /// Add a new master key to a file of master keys. Then copy the file to every node that stores sessions.
     NewMaster {
         /// The file, as in `secrets.master_key` of a node.

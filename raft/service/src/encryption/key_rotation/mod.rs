@@ -12,13 +12,14 @@
 //! A session's own key stays, so sealed content is never written again, and reads accept whichever wrapped form is
 //! there. Guarantees: a master key is used only after every node that stores sessions has confirmed it. A node that
 //! lacks the key in use, or has another key under its number, creates no session and leads nothing. The first master
-//! key is that of the node that reports first.
+//! key is that of a majority (`first_key.rs`).
 //!
 //! An edge has no master key. It stores nothing, and the nodes that store sessions seal and open them.
 //!
 //! What an older master key has wrapped can be opened until the process ends. Replaced forms of keys leave the disks in
 //! the same way as erased data.
 
+mod first_key;
 pub(crate) mod queries;
 mod rewrap;
 
@@ -147,8 +148,8 @@ impl KeyRotation {
         let Some(wanted) = map.master_key else {
             if let Some((own, meta)) = own.zip(links.directory.meta())
                 && map.is_bootstrapped()
+                && self.has_majority(own, &map).await
             {
-                // Another node may have reported its key first. The next check then finds that key.
                 drop(meta.change(MetaCommand::UseMasterKey(own)).await);
             }
             return false;

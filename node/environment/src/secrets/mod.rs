@@ -3,6 +3,7 @@
 //! The master key encrypts the keys of all tenants: with it and a disk, all sessions can be read. The cluster secret
 //! authenticates tokens and cursors. The API key authenticates clients.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::os::unix::process::CommandExt as _;
@@ -14,6 +15,8 @@ use std::{fs, thread};
 use rustix::process::{Pid, Signal, kill_process_group};
 use secrecy::SecretString;
 use zeroize::{Zeroize as _, Zeroizing};
+
+use crate::error_output::ErrorOutput;
 
 /// How often the node checks the files of its TLS certificate and of the master keys for changes.
 pub const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
@@ -95,18 +98,50 @@ impl SecretError {
     }
 }
 
-/// Reads 32 bytes from a file of 64 hexadecimal digits.
+/// Reads the cluster secrets, at least one and the oldest first: a line of 64 hexadecimal digits for each.
 ///
 /// # Errors
 /// See [`SecretError`].
-pub fn read_key(path: &Path) -> Result<Key, SecretError> {
-    let text = read_text(path)?;
-    let mut bytes = Zeroizing::new([0; 32]);
-    hex::decode_to_slice(text.trim(), bytes.as_mut_slice()).map_err(|_secret| {
-        let what = "must hold 64 hexadecimal digits";
-        SecretError::content(path, what)
+pub fn read_cluster_secrets(path: &Path) -> Result<Vec<Key>, SecretError> {
+    let what = "must hold 64 hexadecimal digits, or several different lines of them";
+    let keys = read_lines(path, what, |line| {
+        let mut bytes = Zeroizing::new([0; 32]);
+        hex::decode_to_slice(line, bytes.as_mut_slice()).ok()?;
+        Some(Key(bytes))
     })?;
-    Ok(Key(bytes))
+    if keys.iter().map(Key::expose).collect::<BTreeSet<_>>().len() < keys.len() {
+        return Err(SecretError::content(path, what));
+    }
+    Ok(keys)
+}
+
+/// Adds a random secret to a file of cluster secrets. Returns how many it has now.
+///
+/// # Errors
+/// See [`SecretError`].
+pub fn add_cluster_secret(path: &Path) -> Result<usize, SecretError> {
+    let mut keys = read_cluster_secrets(path)?;
+    keys.push(Key(Zeroizing::new(rand::random())));
+    let mut text = Zeroizing::new(String::new());
+    for key in &keys {
+        text.push_str(&Zeroizing::new(hex::encode(key.expose())));
+        text.push('\n');
+    }
+    write_private(path, text.as_bytes()).map_err(|source| SecretError::file(path, source))?;
+    Ok(keys.len())
+}
+
+/// Parses each line that is not empty, and at least one. `what` describes a right file.
+fn read_lines<T>(
+    path: &Path,
+    what: &'static str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<Vec<T>, SecretError> {
+    let text = read_text(path)?;
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+    let all: Option<Vec<T>> = lines.map(parse).collect();
+    all.filter(|all| !all.is_empty())
+        .ok_or_else(|| SecretError::content(path, what))
 }
 
 /// Reads the master keys from a file. 64 hexadecimal digits alone are key 1. Several keys have a line each: the number,
@@ -121,7 +156,7 @@ pub fn read_master_keys(path: &Path) -> Result<Vec<(u32, Key)>, SecretError> {
 /// Runs a program that prints the master keys in the same form, for example from a key store. It has 30 seconds.
 ///
 /// # Errors
-/// See [`SecretError`]. No error contains what the program printed.
+/// See [`SecretError`]. No error contains the program's standard output.
 pub fn run_master_key_command(program: &[String]) -> Result<Vec<(u32, Key)>, SecretError> {
     let (name, arguments) = program
         .split_first()
@@ -136,17 +171,21 @@ pub fn run_master_key_command(program: &[String]) -> Result<Vec<(u32, Key)>, Sec
         .args(arguments)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
-        .stderr(Stdio::null())
+        .stderr(Stdio::piped())
         .process_group(0)
         .spawn()
         .map_err(not_begun)?;
+    let mut errors = ErrorOutput::new(child.stderr.take());
     let group = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
     // Kills what the program has started, too, so that the pipe closes. The process group may be empty already.
     let end = || group.is_some_and(|group| kill_process_group(group, Signal::KILL).is_ok());
     // A list of keys fits into the buffer of the pipe, so the output is read only after the program has ended.
     for _ in 0..PROGRAM_TIMEOUT.as_millis() / PROGRAM_POLL.as_millis() {
         match child.try_wait().map_err(failed)? {
-            None => thread::park_timeout(PROGRAM_POLL),
+            None => {
+                errors.read();
+                thread::park_timeout(PROGRAM_POLL);
+            }
             Some(ended) if ended.success() => {
                 end();
                 let mut text = Zeroizing::new(String::new());
@@ -157,13 +196,22 @@ pub fn run_master_key_command(program: &[String]) -> Result<Vec<(u32, Key)>, Sec
             }
             Some(ended) => {
                 end();
-                return Err(failed(io::Error::other(format!("it ended with {ended}"))));
+                return Err(failed(io::Error::other(format!(
+                    "it ended with {ended}{}",
+                    errors.cause()
+                ))));
             }
         }
     }
     end();
     child.wait().map_err(failed)?;
-    Err(failed(io::ErrorKind::TimedOut.into()))
+    Err(failed(io::Error::new(
+        io::ErrorKind::TimedOut,
+        format!(
+            "it did not end within {PROGRAM_TIMEOUT:?}{}",
+            errors.cause()
+        ),
+    )))
 }
 
 fn parse_master_keys(path: &Path, text: &str) -> Result<Vec<(u32, Key)>, SecretError> {
@@ -216,14 +264,41 @@ pub fn add_master_key(path: &Path) -> Result<u32, SecretError> {
 /// # Errors
 /// See [`SecretError`].
 pub fn read_api_key(path: &Path) -> Result<SecretString, SecretError> {
-    let text = read_text(path)?;
-    let key = text.trim();
+    let what = "must hold one key of at least 22 letters, digits, hyphens, underscores or dots";
+    api_key(read_text(path)?.trim()).ok_or_else(|| SecretError::content(path, what))
+}
+
+/// Reads the operator's keys, at least one: a line in the form of an API key for each. Clients send the first.
+///
+/// # Errors
+/// See [`SecretError`].
+pub fn read_operator_keys(path: &Path) -> Result<Vec<SecretString>, SecretError> {
+    read_lines(
+        path,
+        "must hold a key of at least 22 letters, digits, hyphens, underscores or dots in each line",
+        api_key,
+    )
+}
+
+fn api_key(text: &str) -> Option<SecretString> {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
-    if key.len() < MIN_API_KEY_LENGTH || !key.bytes().all(plain) {
-        let what = "must hold one key of at least 22 letters, digits, hyphens, underscores or dots";
-        return Err(SecretError::content(path, what));
+    (text.len() >= MIN_API_KEY_LENGTH && text.bytes().all(plain)).then(|| text.into())
+}
+
+/// Reads the bearer token of another service, in whatever form that service has issued it.
+///
+/// # Errors
+/// See [`SecretError`].
+pub fn read_bearer_token(path: &Path) -> Result<SecretString, SecretError> {
+    let text = read_text(path)?;
+    let token = text.trim();
+    if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(SecretError::content(
+            path,
+            "must hold one token in one line, without `Bearer` and without spaces",
+        ));
     }
-    Ok(SecretString::from(key.to_owned()))
+    Ok(token.into())
 }
 
 /// Reads a text that other code parses, such as a join token.
@@ -249,6 +324,8 @@ fn read_text(path: &Path) -> Result<Zeroizing<String>, SecretError> {
     file.take(MAX_FILE_BYTES)
         .read_to_string(&mut text)
         .map_err(failed)?;
+    // Editors on Windows write a byte order mark.
+    text.retain(|letter| letter != '\u{feff}');
     Ok(text)
 }
 
@@ -315,89 +392,4 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::os::unix::fs::PermissionsExt as _;
-
-    #[test]
-    fn a_created_key_can_be_read_and_is_not_replaced() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("master-key");
-        make_key(&path).unwrap();
-        let first = read_key(&path).unwrap();
-        make_key(&path).unwrap();
-        assert_eq!(first.expose(), read_key(&path).unwrap().expose());
-        assert_eq!(format!("{first:?}"), "***");
-    }
-
-    #[test]
-    fn a_new_master_key_is_added_and_older_ones_stay() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("master-key");
-        make_key(&path).unwrap();
-        let first = read_key(&path).unwrap();
-        assert_eq!(add_master_key(&path).unwrap(), 2);
-        assert_eq!(add_master_key(&path).unwrap(), 3);
-        let keys = read_master_keys(&path).unwrap();
-        let numbers: Vec<u32> = keys.iter().map(|(number, _)| *number).collect();
-        assert_eq!(numbers, [1, 2, 3]);
-        assert_eq!(keys[0].1.expose(), first.expose());
-        assert_ne!(keys[1].1.expose(), keys[2].1.expose());
-        let digits = "0".repeat(64);
-        for wrong in [
-            "",
-            "1",
-            "x",
-            &format!("0 {digits}"),
-            &format!("1 {digits}\n1 {digits}"),
-        ] {
-            write_private(&path, wrong.as_bytes()).unwrap();
-            assert!(read_master_keys(&path).is_err(), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn a_program_may_print_the_master_keys_and_its_errors_show_no_output() {
-        let say = |text: &str| ["sh", "-c", text].map(str::to_owned);
-        let digits = "ab".repeat(32);
-        let keys = run_master_key_command(&say(&format!("echo 3 {digits}"))).unwrap();
-        assert_eq!((keys[0].0, keys[0].1.expose()), (3, &[0xAB; 32]));
-        // A process that the program leaves behind does not delay the result.
-        let left = run_master_key_command(&say(&format!("sleep 300 & echo {digits}"))).unwrap();
-        assert_eq!(left.len(), 1);
-        for wrong in ["echo hunter2", "exit 1", ""] {
-            let error = run_master_key_command(&say(wrong)).unwrap_err();
-            assert!(!format!("{error} {error:?}").contains("hunter2"));
-        }
-        // This error is temporary: another start may work.
-        let error = run_master_key_command(&say("exit 1")).unwrap_err();
-        assert!(matches!(error, SecretError::Program { .. }), "{error}");
-        assert!(run_master_key_command(&["there-is-no-such-program".to_owned()]).is_err());
-    }
-
-    #[test]
-    fn a_file_that_others_may_read_is_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("api-key");
-        make_api_key(&path).unwrap();
-        read_api_key(&path).unwrap();
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o440)).unwrap();
-        read_api_key(&path).unwrap();
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
-        assert!(matches!(
-            read_api_key(&path),
-            Err(SecretError::TooOpen { .. })
-        ));
-    }
-
-    #[test]
-    fn an_error_never_shows_the_content() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("api-key");
-        write_private(&path, b"hunter2 hunter2").unwrap();
-        let error = read_api_key(&path).unwrap_err();
-        assert!(!format!("{error} {error:?}").contains("hunter2"));
-        let error = read_key(&path).unwrap_err();
-        assert!(!format!("{error} {error:?}").contains("hunter2"));
-    }
-}
+mod tests;

@@ -1,0 +1,227 @@
+//! Keeps a running node's credentials in step with their files, and with the other nodes.
+//!
+//! | module | job |
+//! |---|---|
+//! | `survey` | asks other nodes what they use |
+//! | `certificates` | the node's certificate, the trusted authorities and `ca.key` |
+//! | `cluster_secret` | which cluster secret issues tokens, and which ones are still taken |
+//! | `master_keys` | reads the master keys |
+//!
+//! A file that cannot be used changes nothing. The cause goes to the log, to a metric, and into the node's report.
+
+mod certificates;
+mod cluster_secret;
+pub(crate) mod master_keys;
+mod survey;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use api::credentials::NodeCredentials;
+use certificates::Certificates;
+pub(crate) use certificates::{authority, expiry_of};
+use cluster_secret::SecretRotation;
+use environment::config::Config;
+use environment::exit::{Exit, OrProblem as _, Problem, chain};
+use environment::secrets::{RELOAD_INTERVAL, read_cluster_secrets, read_operator_keys};
+use model::time::Clock;
+use raft::host::Host;
+use secrecy::{ExposeSecret as _, SecretString};
+pub(crate) use survey::of_all;
+use tokio::time::{Instant, sleep};
+
+use crate::metrics::SECRET_RELOAD_FAILED;
+
+/// How often the files are read.
+const READ_INTERVAL: Duration = Duration::from_secs(2);
+/// The same for a node that has just started, until it has compared its cluster secret.
+const FIRST_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The credentials in use.
+pub(crate) struct Watcher {
+    config: Arc<Config>,
+    gateway: gateway::Credentials,
+    clock: Arc<dyn Clock>,
+    secrets: SecretRotation,
+    /// When the cluster secrets were last compared with those of other nodes.
+    compared: Option<Instant>,
+    /// Whether most other nodes have another cluster secret.
+    differs: Arc<AtomicBool>,
+    operator_keys: Vec<SecretString>,
+    /// By the key in `[secrets]`.
+    problems: BTreeMap<&'static str, String>,
+}
+
+impl Watcher {
+    /// Reads the files, and gives the gateway what they have.
+    pub(crate) fn new(
+        config: &Config,
+        gateway: gateway::Credentials,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Self, Problem> {
+        let keys = read_cluster_secrets(&config.secrets.cluster_secret)
+            .or_problem(Exit::Config, || "cannot read a secret")?;
+        let (secrets, operator_keys) = (
+            SecretRotation::load(keys, &config.data),
+            operator_keys(config)?,
+        );
+        gateway.set_cluster_secrets(&secrets.for_gateway(clock.now()));
+        gateway.set_operator_keys(&operator_keys);
+        Ok(Self {
+            config: Arc::new(config.clone()),
+            gateway,
+            clock,
+            secrets,
+            compared: None,
+            differs: Arc::default(),
+            operator_keys,
+            problems: BTreeMap::new(),
+        })
+    }
+
+    /// Says whether most other nodes have another cluster secret.
+    pub(crate) fn secret_differs(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.differs)
+    }
+
+    /// The task `credentials` (`tasks.rs`).
+    pub(crate) fn run(mut self, host: Arc<Host>) -> Result<impl Future<Output = ()>, Problem> {
+        let (mut certificates, began) = (Certificates::read(&self.config)?, Instant::now());
+        Ok(async move {
+            loop {
+                self.publish(&host, &certificates);
+                let is_new = self.compared.is_none() && began.elapsed() < RELOAD_INTERVAL;
+                sleep(if is_new {
+                    FIRST_INTERVAL
+                } else {
+                    READ_INTERVAL
+                })
+                .await;
+                let reloaded = self.reload_operator_keys().await;
+                self.note("operator_key", reloaded);
+                let followed = self.follow_secrets(&host).await;
+                self.gateway
+                    .set_cluster_secrets(&self.secrets.for_gateway(self.clock.now()));
+                self.note("cluster_secret", followed);
+                let reloaded = self.reload_certificates(&mut certificates, &host).await;
+                self.note("identity", reloaded.map_err(|why| format!("the node's new certificate is refused, and the old one stays in use: {why}")));
+            }
+        })
+    }
+
+    /// Runs `work` on a thread that may block.
+    async fn with_files<T: Send + 'static, E: std::error::Error + 'static>(
+        &self,
+        work: impl FnOnce(&Config) -> Result<T, E> + Send + 'static,
+    ) -> Result<T, String> {
+        let config = Arc::clone(&self.config);
+        let done =
+            tokio::task::spawn_blocking(move || work(&config).map_err(|error| chain(&error))).await;
+        done.map_err(|error| error.to_string())?
+    }
+
+    async fn reload_operator_keys(&mut self) -> Result<(), String> {
+        let keys = self.with_files(operator_keys).await?;
+        for old in self.operator_keys.iter().map(SecretString::expose_secret) {
+            let new = || keys.iter().map(SecretString::expose_secret);
+            if new().all(|key| key != old) && new().any(|key| key.starts_with(old)) {
+                return Err(
+                    "a key was appended to the line of the present one: give it a line of its own"
+                        .to_owned(),
+                );
+            }
+        }
+        self.gateway.set_operator_keys(&keys);
+        self.operator_keys = keys;
+        Ok(())
+    }
+
+    async fn reload_certificates(
+        &self,
+        used: &mut Certificates,
+        host: &Host,
+    ) -> Result<(), String> {
+        let known = used.files;
+        match self
+            .with_files(move |config| Certificates::read_changed(config, known))
+            .await?
+        {
+            Some(new) => used.replace(new, host).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn follow_secrets(&mut self, host: &Host) -> Result<(), String> {
+        let differed = self.differs.load(Ordering::Relaxed);
+        let keys = self
+            .with_files(|config| read_cluster_secrets(&config.secrets.cluster_secret))
+            .await;
+        let mut followed = keys.and_then(|keys| self.secrets.replace_file(keys, differed));
+        if differed
+            || self.secrets.has_newer()
+            || self
+                .compared
+                .is_none_or(|at| at.elapsed() >= RELOAD_INTERVAL)
+        {
+            let others = survey::of_oldest(host).await;
+            self.secrets.learn(&others);
+            if let Some(differs) = self.secrets.differs(&others) {
+                self.differs.store(differs, Ordering::Relaxed);
+                self.compared = Some(Instant::now());
+            }
+        }
+        if self.secrets.has_newer() && survey::is_among_oldest(host) {
+            followed = followed.and(self.secrets.switch(&of_all(host).await, self.clock.now()));
+        }
+        if let Some(save) = self.secrets.unsaved() {
+            self.with_files(move |config| save(&config.data)).await?;
+            self.secrets.note_saved();
+        }
+        if self.differs.load(Ordering::Relaxed) {
+            return Err(
+                "most nodes have another cluster secret: give this node their file".to_owned(),
+            );
+        }
+        followed
+    }
+
+    fn note(&mut self, secret: &'static str, outcome: Result<(), String>) {
+        metrics::gauge!(SECRET_RELOAD_FAILED, "secret" => secret).set(f64::from(outcome.is_err()));
+        let before = self.problems.remove(secret);
+        if let Err(reason) = outcome {
+            if before.as_ref() != Some(&reason) {
+                tracing::warn!(secret, reason, "the node cannot use a secret's file yet");
+            }
+            self.problems.insert(secret, reason);
+        }
+    }
+
+    fn publish(&self, host: &Host, certificates: &Certificates) {
+        let report = NodeCredentials {
+            secrets: self.secrets.listed(),
+            operator_keys: self.operator_keys.len(),
+            problems: self
+                .problems
+                .iter()
+                .map(|(secret, reason)| format!("secrets.{secret}: {reason}"))
+                .collect(),
+            ..certificates.report()
+        };
+        host.publish_credentials(api::to_text(&report).into());
+    }
+}
+
+/// Reads the operator's keys. Empty if none is configured.
+pub(crate) fn operator_keys(config: &Config) -> Result<Vec<SecretString>, Problem> {
+    let keys = config
+        .secrets
+        .operator_key
+        .as_deref()
+        .map(read_operator_keys)
+        .transpose();
+    Ok(keys
+        .or_problem(Exit::Config, || "cannot read a secret")?
+        .unwrap_or_default())
+}

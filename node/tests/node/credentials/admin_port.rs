@@ -1,0 +1,91 @@
+//! The admin listener changes nothing without the operator's key, and refuses what an operator hardly means.
+
+use gateway::routes::{ADMIN_ROUTES, AdminHandler};
+use kit::until;
+use reqwest::{Method, StatusCode};
+use serde_json::json;
+
+use super::{of_node, read, until_logged, write};
+use crate::support::process::{Process, configure_edge};
+use crate::support::{assert_contains, dev, start};
+
+#[tokio::test]
+async fn changes_need_the_key_and_a_revoked_token_admits_no_node() {
+    let cluster = dev()
+        .with_nodes(1)
+        .with_setting("admin.require_key=true")
+        .start()
+        .await;
+    for route in ADMIN_ROUTES
+        .iter()
+        .filter(|route| route.method != Method::GET && route.handler == AdminHandler::Node)
+    {
+        let url = cluster.node(0).admin + &route.path.replace("{node}", "1");
+        let request = || cluster.http.request(route.method.clone(), &url);
+        for request in [request(), request().bearer_auth(cluster.api_key())] {
+            assert_eq!(
+                request.send().await.unwrap().status(),
+                StatusCode::UNAUTHORIZED,
+                "{url}"
+            );
+        }
+    }
+    assert_eq!(cluster.metric(0, "psp_node_ready").await, Some(1.0));
+
+    let made = cluster.json("node join-token --uses 5 -o json");
+    let [id, token] = ["id", "token"].map(|name| made[name].as_str().unwrap());
+    let seeds = [format!("127.0.0.1:{}", cluster.port + 200)];
+    let join = |position| {
+        Process::serve(
+            &cluster,
+            &configure_edge(&cluster, position, token, &seeds),
+            "--role edge --set admin.require_key=true",
+        )
+    };
+    let _edge = join(1);
+    until("a use is counted", async || {
+        (cluster.admin(0, "join-tokens").await?["tokens"][0]["uses"] == 4).then_some(())
+    })
+    .await;
+    assert_contains(&cluster.run("node join-tokens"), &[id]);
+    assert_eq!(cluster.json("node scrub")["node"], 1);
+    assert_contains(
+        &cluster.fails(&format!("node revoke-token -- {token}")),
+        &["16 hexadecimal digits"],
+    );
+    cluster.run(&format!("node revoke-token {id}"));
+    assert_eq!(
+        cluster.json("node join-tokens -o json"),
+        json!({"tokens": []})
+    );
+    assert_contains(&join(2).ended().await.1, &["was revoked"]);
+    assert!(!cluster.logs().contains(token));
+}
+
+#[tokio::test]
+async fn the_last_authority_and_the_second_of_three_nodes_leave_only_by_force() {
+    let cluster = start().await;
+    let key = |node| of_node(&cluster, node, "identity/ca.key");
+    for node in [0, 1] {
+        std::fs::remove_file(key(node)).unwrap();
+    }
+    let until_admits = async |node, is_so: bool| {
+        until("ca.key is read", async || {
+            (cluster.admin(node, "cluster").await?["may_admit"] == is_so).then_some(())
+        })
+        .await
+    };
+    until_admits(0, false).await;
+    until_admits(1, false).await;
+    assert_contains(&cluster.fails("node remove 3"), &["ca.key", "--force"]);
+    write(&key(0), &read(&key(2)));
+    until_admits(0, true).await;
+    let removed = cluster.pspd("node remove 3");
+    assert_contains(
+        &String::from_utf8_lossy(&removed.stderr),
+        &["fewer than three nodes"],
+    );
+    assert_contains(&cluster.fails("node remove 2"), &["one node", "--force"]);
+    cluster.run("node remove 2 --force");
+    until_logged(&cluster, 0, "set admin.require_key").await;
+}

@@ -1,0 +1,42 @@
+//! Chooses the first master key of a cluster: the one that most nodes have. So one wrong file cannot win.
+
+use futures::future::join_all;
+use model::meta::{MasterKeyId, MetaState, NodeRole};
+
+use super::KeyRotation;
+use super::queries::HasMasterKey;
+
+impl KeyRotation {
+    /// Whether more than half of the nodes that store sessions have this node's key. If that cannot be so, the node stores
+    /// nothing under it.
+    pub(super) async fn has_majority(&self, own: MasterKeyId, map: &MetaState) -> bool {
+        let Ok(links) = self.node.links() else {
+            return false;
+        };
+        let mut nodes = links.directory.nodes();
+        nodes.retain(|node| {
+            map.nodes
+                .get(node)
+                .is_none_or(|it| it.role != NodeRole::Edge)
+        });
+        let answers = join_all(nodes.into_iter().map(|node| async move {
+            self.router
+                .request_any_node(&*self.node, node, &HasMasterKey(own))
+                .await
+                .ok()
+        }))
+        .await;
+        let count = |has: u32| {
+            answers
+                .iter()
+                .filter(|answer| **answer == Some(has))
+                .count()
+        };
+        if count(0) > 0 && 2 * count(0) >= answers.len() && self.node.keys.note_outvoted() {
+            tracing::error!(
+                "half of the nodes or more have another master key than this one: give all of them the same file"
+            );
+        }
+        2 * count(1) > answers.len()
+    }
+}
