@@ -128,6 +128,16 @@ serviceMonitor:
   interval: 10s
   labels: {}
 
+# The alerts, for the Prometheus operator. See docs/monitoring.md.
+prometheusRule:
+  enabled: false
+  labels: {}
+
+# One ConfigMap for each of Grafana's dashboards.
+dashboards:
+  enabled: false
+  labels: {} # What Grafana's sidecar selects. Default: {grafana_dashboard: "1"}.
+
 # Of all pods. Containers also drop all capabilities and have a read-only root file system.
 podSecurityContext:
   runAsNonRoot: true

@@ -93,6 +93,8 @@ COMBINATIONS: dict[str, Json] = {
         "stop": {"noticeSeconds": 30, "drainSeconds": 4, "graceSeconds": 6, "closeSeconds": 20},
         "networkPolicy": {"clientsFrom": [{"ipBlock": {"cidr": "10.0.0.0/8"}}], "adminFrom": [PROMETHEUS]},
         "serviceMonitor": {"enabled": True, "interval": "30s", "labels": {"release": "prometheus"}},
+        "prometheusRule": {"enabled": True, "labels": {"release": "prometheus"}},
+        "dashboards": {"enabled": True, "labels": {"boards": "yes"}},
         "podSecurityContext": {"runAsUser": 2000, "runAsGroup": 2000, "fsGroup": 2000},
     },
 }
