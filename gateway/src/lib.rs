@@ -54,6 +54,7 @@ mod operator_keys;
 pub mod path;
 pub mod query;
 mod refused_events;
+mod request_span;
 mod respond;
 pub mod routes;
 mod sealed;

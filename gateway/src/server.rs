@@ -37,7 +37,7 @@ use crate::error::{ApiError, Code};
 use crate::limits::ConnectionPermit;
 use crate::respond::{append_warning, empty};
 use crate::routes::{self, Action, ConsoleUse, Matched, Route};
-use crate::{cors, path};
+use crate::{cors, path, request_span};
 
 /// `X-Request-Id`.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
@@ -80,9 +80,10 @@ impl Server {
         let version = request.version();
         let matched = routes::find(&method, &path);
         let app = &self.app;
+        let mut span = request_span::begin(&request);
         // The future has some 14 KB. It is pinned here, so that wrapping and awaiting it copy only a pointer.
         let routed = pin!(self.route(request, &path, key, &matched));
-        let outcome = catch_panic(routed).await;
+        let outcome = catch_panic(spans::within(span.context(), routed)).await;
         let refused = outcome.as_ref().err().map(ApiError::code);
         let mut response = outcome.unwrap_or_else(|error| error.render(&id));
         if method == Method::HEAD {
@@ -91,6 +92,7 @@ impl Server {
         let status = response.status();
         let took = started.elapsed();
         let route = app.metrics.record_answer(matched.label, status, took);
+        request_span::describe(&mut span, route, status, refused);
         if status == StatusCode::INTERNAL_SERVER_ERROR {
             tracing::error!(request = %id, %method, route, "request failed");
         } else if let Some(code) = refused.filter(|_| app.refusals.may_log()) {
@@ -191,7 +193,10 @@ impl Server {
             if route.control && !method.is_safe() {
                 // In a task of its own, a change is completed and audited even if the client disconnects. The rate
                 // limit of audited changes limits the number of these tasks.
-                let task = self.app.tasks.spawn(waited);
+                let task = self
+                    .app
+                    .tasks
+                    .spawn(spans::within(spans::current(), Box::pin(waited)));
                 return task.await.map_err(|_panic| Code::Internal)?;
             }
             waited.await

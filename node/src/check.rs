@@ -28,6 +28,7 @@ pub(crate) fn check(config: &Config) -> Result<(), Problem> {
     }
     drop(crate::sso::OidcProvider::from_config(config)?);
     drop(usage_sink::Credentials::read(config)?);
+    drop(crate::traces::Exporter::from_config(config)?);
     if let Some((certificate, key)) = secrets.tls_certificate.clone().zip(secrets.tls_key.clone()) {
         let checked = gateway::check_certificate(TlsConfig {
             certificate,

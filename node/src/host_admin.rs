@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use api::admin::JoinToken;
@@ -15,18 +14,20 @@ use gateway::ByteStream;
 use interface::{Failure, Refused};
 use model::backup::{ExportRequest, Frame, InvalidFrame, Unopened};
 use model::id::{GroupId, NodeId, RegionId, TenantId};
-use model::meta::NodePhase;
+use model::meta::{MetaState, NodePhase};
 use model::placement;
 use model::shard::AuditEvent;
 use model::status::{ClusterStatus, MasterKeyStatus, RegionRequest, RegionsReport, StateHashes};
 use model::tenant::service::Tenancy as _;
+use parking_lot::Mutex;
 use raft::host::{ClusterChangeError, CompactReport, Host, ScrubReport, ValidToken};
 use service::{Export, KeyRing, Service};
 use tokio::time::{Instant, timeout};
 
 use crate::admin::{AdminApi, AdminError, TokenTerms};
 use crate::backups::ScheduledBackups;
-use crate::{credentials, removal};
+use crate::credentials::{self, Agreement};
+use crate::removal;
 
 /// For how long after its start a node reports `starting` because it has not learned how old its API keys are. If no
 /// node knows that for so long, another node would serve clients no better.
@@ -43,10 +44,8 @@ pub(crate) struct HostAdmin {
     since: Instant,
     /// `None` on an edge.
     master_keys: Option<KeyRing>,
-    /// Whether most other nodes have another cluster secret.
-    secret_differs: Arc<AtomicBool>,
-    /// Held during a removal, so that the next one is checked against its result.
-    removing: tokio::sync::Mutex<()>,
+    /// Of the cluster secret.
+    agreement: Arc<Mutex<Agreement>>,
 }
 
 impl HostAdmin {
@@ -55,7 +54,7 @@ impl HostAdmin {
         service: Arc<Service>,
         backups: Arc<ScheduledBackups>,
         master_keys: Option<KeyRing>,
-        secret_differs: Arc<AtomicBool>,
+        agreement: Arc<Mutex<Agreement>>,
     ) -> Self {
         let since = Instant::now();
         Self {
@@ -64,18 +63,20 @@ impl HostAdmin {
             backups,
             since,
             master_keys,
-            secret_differs,
-            removing: tokio::sync::Mutex::default(),
+            agreement,
         }
     }
 
     /// Whether the node started a short time ago and still refuses all API keys, because it does not know yet whether
-    /// its copy of them is complete. The same while it has not compared its master key.
+    /// its copy of them is complete. The same while it has not compared its secrets with the cluster's.
     fn knows_no_key(&self) -> bool {
-        let is_unchecked = |keys: &KeyRing| !keys.is_confirmed() && !keys.lacks_cluster_key();
-        self.since.elapsed() < KEY_AGE_GRACE
-            && (self.service.tenancy().copy_age().is_none()
-                || self.master_keys.as_ref().is_some_and(is_unchecked))
+        let is_unchecked = |keys: &KeyRing| !keys.may_wrap() && !keys.lacks_cluster_key();
+        let waits = || {
+            self.service.tenancy().copy_age().is_none()
+                || *self.agreement.lock() == Agreement::Unknown
+        };
+        self.since.elapsed() < KEY_AGE_GRACE && waits()
+            || self.master_keys.as_ref().is_some_and(is_unchecked)
     }
 }
 
@@ -163,7 +164,7 @@ impl AdminApi for HostAdmin {
         {
             reasons.push("no-master-key".to_owned());
         }
-        if self.secret_differs.load(Ordering::Relaxed) {
+        if *self.agreement.lock() == Agreement::Outvoted {
             reasons.push("cluster-secret".to_owned());
         }
         let status = self.host.status();
@@ -258,21 +259,33 @@ impl AdminApi for HostAdmin {
     }
 
     async fn remove(&self, node: NodeId, force: bool) -> Result<(), AdminError> {
-        let _alone = self.removing.lock().await;
-        if !force {
-            let (map, reports) = tokio::join!(self.host.current_map(), self.credentials());
-            let map = map.map_or_else(|| Arc::clone(&self.host.map().borrow()), Arc::new);
-            let admitting: Vec<NodeId> = reports
-                .nodes
-                .iter()
-                .filter(|report| report.admits.is_some())
-                .map(|report| NodeId(report.node))
-                .collect();
-            if let Some(reason) = removal::objection(&map, node, &admitting) {
-                return Err(AdminError::Refused(reason));
-            }
+        if force {
+            return self.host.remove(node, true).await.map_err(join_error);
         }
-        self.host.remove(node, force).await.map_err(join_error)
+        let (map, reports) = tokio::join!(self.host.current_map(), self.credentials());
+        let map = map.map_or_else(|| Arc::clone(&self.host.map().borrow()), Arc::new);
+        // A removal that is under way was checked, or forced.
+        let is_new = map
+            .nodes
+            .get(&node)
+            .is_some_and(|record| record.phase != NodePhase::Leaving);
+        let objection =
+            |map: &MetaState| removal::objection(map, node, &reports).filter(|_| is_new);
+        if let Some(reason) = objection(&map) {
+            return Err(AdminError::Refused(reason));
+        }
+        self.host.remove(node, false).await.map_err(join_error)?;
+        // Of two removals at the same time, at least the later one sees the other here.
+        if let Some(reason) = self
+            .host
+            .current_map()
+            .await
+            .and_then(|map| objection(&map))
+            && self.host.cancel_removal(node).await.is_ok()
+        {
+            return Err(AdminError::Refused(reason));
+        }
+        Ok(())
     }
 
     async fn keep(&self, node: NodeId) -> Result<(), AdminError> {

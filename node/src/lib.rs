@@ -8,7 +8,7 @@
 //! | layer | modules |
 //! |---|---|
 //! | commands | `start`, `recover`, `check`, `serve` |
-//! | parts of a node | `host_admin`, `admin`, `backups`, `scale`, `usage_sink`, `webhooks`, `sso`, `event_client`, `removal`, `mistakes`, `credentials`, `tasks`, `metrics`, `telemetry` |
+//! | parts of a node | `host_admin`, `admin`, `backups`, `scale`, `usage_sink`, `webhooks`, `sso`, `event_client`, `removal`, `mistakes`, `credentials`, `tasks`, `metrics`, `telemetry`, `traces` |
 //! | a node's identity and folder | `rebuild`, `retained`, `join`, `cluster_id`, `lease_clock` |
 
 use std::process::ExitCode;
@@ -36,6 +36,7 @@ mod sso;
 mod start;
 mod tasks;
 mod telemetry;
+mod traces;
 mod usage_sink;
 mod webhooks;
 

@@ -55,6 +55,9 @@ pub const SECRET_RELOAD_FAILED: &str = "psp_secret_reload_failed";
 /// Metric for the autoscaler's steps that have failed.
 pub const SCALE_STEPS_FAILED: &str = "psp_scale_steps_failed_total";
 
+/// Metric for the spans of traces. Its label `outcome` is `sent` or `dropped`.
+pub const TRACE_SPANS: &str = "psp_trace_spans_total";
+
 /// Metric that is 1 while `/readyz` answers 200.
 pub const NODE_READY: &str = "psp_node_ready";
 
@@ -158,6 +161,10 @@ fn describe() {
     describe_gauge!(
         SECRET_RELOAD_FAILED,
         "1 while a secret cannot be read again: the node keeps the one that it has."
+    );
+    describe_counter!(
+        TRACE_SPANS,
+        "Spans of traces, sent to the receiver or dropped."
     );
     describe_gauge!(NODE_READY, "1 while /readyz answers 200.");
 }

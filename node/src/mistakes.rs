@@ -12,9 +12,8 @@ use environment::secrets::read_api_key;
 use model::time::Clock as _;
 use raft::transport::ca::Identity;
 use raft::transport::check_identity;
-use secrecy::ExposeSecret as _;
 
-use crate::credentials::{expiry_of, operator_keys};
+use crate::credentials::{contains, expiry_of, operator_keys};
 use crate::join::cluster_name;
 
 /// A sentence for each mistake. Files that cannot be read are left out: they end a start.
@@ -31,9 +30,7 @@ pub(crate) fn find(config: &Config) -> Vec<String> {
 /// Refuses an operator's key that every client of the tenant `default` has.
 pub(crate) fn check_operator_key(config: &Config) -> Result<(), Problem> {
     if let (Ok(api_key), Ok(keys)) = (read_api_key(&config.secrets.api_key), operator_keys(config))
-        && keys
-            .iter()
-            .any(|key| key.expose_secret() == api_key.expose_secret())
+        && contains(&keys, &api_key)
     {
         return Err(Problem::new(
             Exit::Config,
@@ -75,10 +72,14 @@ fn programs(config: &Config) -> Vec<String> {
             config.secrets.master_key_command.first(),
         ),
     ];
-    programs.into_iter().filter_map(|(key, program)| {
-let program = program.filter(|program| !is_program(program))?;
-Some(format!("{key} begins with `{program}`, which is no program that can be run: give its whole path, and each argument apart"))
-}).collect()
+    let missing = programs.into_iter().filter_map(|(key, program)| {
+        let program = program.filter(|program| !is_program(program))?;
+        let hint = "give its whole path, and each argument apart";
+        Some(format!(
+            "{key} begins with `{program}`, which is no program that can be run: {hint}"
+        ))
+    });
+    missing.collect()
 }
 
 fn is_program(name: &str) -> bool {

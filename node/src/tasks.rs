@@ -11,6 +11,7 @@
 //! | `scale` | measures the node's load; on one node of a region, runs the autoscaler | ends at once; another node goes on |
 //! | `backups` | runs the scheduled backups, if `backup.to` is set | ends at once; the run is repeated |
 //! | `sink` | sends usage records to `usage.sink`, if there is one | ends at once; unanswered records are sent again |
+//! | `traces` | sends spans to `traces.endpoint`, if there is one | ends at once; the last spans are sent after it |
 //! | `deliver` | the service's background work, such as usage, moves and failover | ends with the service |
 
 use std::future::Future;

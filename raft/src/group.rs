@@ -1,5 +1,6 @@
 //! The replicas of shards and of the meta group, as the host and the service use them: to propose commands and to read.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use model::shard::{
 };
 use model::state::StateRead;
 use model::time::UnixMillis;
+use spans::{Kind, Span};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::host::DiskSpace;
@@ -155,14 +157,19 @@ impl ShardGroup for ShardReplica {
         // Reserves space in the log until the command is durable or was not appended.
         let weight = ShardKind::weight(&command);
         let _admission = log.admit(weight).ok_or(ProposeError::DiskFull)?;
-        let outcome = self.proposer.propose(Some(command), deadline).await?;
+        let mut span = Span::child("propose", Kind::Internal).in_group(self.id());
+        let proposed = pin!(self.proposer.propose(Some(command), deadline));
+        let outcome = spans::within(span.context(), proposed).await;
+        let outcome = outcome.inspect_err(|_| span.fail("not_committed"))?;
         // A reply with fewer outcomes than commands belongs to another entry.
         outcome.ok_or(ProposeError::Unknown)
     }
 
     async fn barrier(&self, timeout: Duration) -> Result<(), BarrierError> {
         self.replica.requests.fetch_add(1, Ordering::Relaxed);
-        barrier(&self.replica, &self.reads, Instant::now() + timeout).await
+        let mut span = Span::child("read barrier", Kind::Internal).in_group(self.id());
+        let passed = barrier(&self.replica, &self.reads, Instant::now() + timeout).await;
+        passed.inspect_err(|_| span.fail("no_quorum"))
     }
 
     fn view(&self) -> Result<Arc<dyn StateRead + Send + Sync>, ReplicaClosed> {

@@ -15,6 +15,8 @@ pub(crate) const TRANSFER: Kind = Kind(4);
 pub(crate) const SNAPSHOT: Kind = Kind(5);
 /// A replica's state for a replica whose own state is damaged, as a stream.
 pub(crate) const FETCH: Kind = Kind(6);
+/// An [`APPEND`] that begins with the spans which its entries continue (`traced_entries.rs`). Since format 15.
+pub(crate) const TRACED_APPEND: Kind = Kind(7);
 /// The read indices of several groups: what a linearizable read must have applied.
 pub(crate) const READ_INDEX: Kind = Kind(16);
 /// A probe: both nodes send their restart counter, wall clock and read indices.
@@ -40,6 +42,8 @@ pub(crate) const CREDENTIALS: Kind = Kind(25);
 pub(crate) const SERVICE: Kind = Kind(32);
 /// A relayed call of kind [`META`] or [`SERVICE`], for a node that its sender cannot reach.
 pub(crate) const RELAY: Kind = Kind(33);
+/// A [`SERVICE`] call that begins with the context of its span. Since format 15.
+pub(crate) const TRACED_SERVICE: Kind = Kind(34);
 
 /// The group exists but cannot answer now, because it is stopping or not open yet.
 pub(crate) const NOT_READY: u16 = RemoteError::FIRST_FREE;

@@ -13,7 +13,7 @@
 //! | `fetch` | copies another replica's state to a replica whose state is damaged |
 //! | `format` | the format that the cluster writes, and the note about it in the node's folder |
 //! | `types`, `runtime`, `message`, `kinds` | openraft's type parameters, their encoding, and the numbers of calls between nodes |
-//! | `error`, `metrics` | why a host does not start or must end; what is measured |
+//! | `error`, `metrics`, `traced_entries` | why a host does not start or must end; what is measured; the traces of log entries |
 //!
 //! # Invariants, and the modules that keep them
 //! - **R-1** An acknowledged write is on the disks of a quorum and in the log of each later leader (openraft,
@@ -54,6 +54,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 pub mod timing;
+mod traced_entries;
 mod types;
 
 pub use raft_api::{blocking, log_time, random, shard, sleep, watch};

@@ -21,6 +21,7 @@ use storage::log::GroupLog;
 use tokio::sync::oneshot;
 
 use crate::format::ClusterFormat;
+use crate::traced_entries::TracedEntries;
 use crate::types::{Entry, LogId, TypeConfig, Vote, log_id};
 use crate::{entries, message};
 
@@ -33,12 +34,21 @@ pub(crate) struct LogStore {
     log: GroupLog,
     /// Notes the format of new entries before they are written.
     format: Arc<ClusterFormat>,
+    traced: Arc<TracedEntries>,
 }
 
 impl LogStore {
     /// The log of an opened group.
-    pub(crate) const fn new(log: GroupLog, format: Arc<ClusterFormat>) -> Self {
-        Self { log, format }
+    pub(crate) const fn new(
+        log: GroupLog,
+        format: Arc<ClusterFormat>,
+        traced: Arc<TracedEntries>,
+    ) -> Self {
+        Self {
+            log,
+            format,
+            traced,
+        }
     }
 
     fn read(&self, from: u64, end: u64, bytes: usize) -> io::Result<Vec<Entry>> {
@@ -183,11 +193,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut format = Format::OLDEST;
+        let (mut format, mut spans) = (Format::OLDEST, Vec::new());
         let entries = entries
             .into_iter()
             .map(|entry| {
                 format = format.max(entries::format_of(&entry.payload));
+                self.traced.place(&entry);
+                self.traced.begin("log append", &entry.log_id, &mut spans);
                 storage::log::Entry {
                     id: storage_log_id(&entry.log_id),
                     payload: message::encode_payload(&entry.payload),
@@ -197,7 +209,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.format.note(format).await;
         self.log.append_in_task(
             entries,
-            Box::new(move |result| callback.io_completed(result)),
+            Box::new(move |result| {
+                drop(spans);
+                callback.io_completed(result);
+            }),
         );
         Ok(())
     }

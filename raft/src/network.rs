@@ -141,7 +141,10 @@ impl ReplicaClient {
             Lane::Data | Lane::Bulk if bulk => (Lane::Bulk, BULK_TIMEOUT),
             Lane::Data | Lane::Bulk => (Lane::Data, APPEND_TIMEOUT),
         };
-        let call = self.call(lane, kinds::APPEND, body, timeout);
+        let call = match self.progress.traced.wrap(&request.entries, &body) {
+            Some(traced) => self.call(lane, kinds::TRACED_APPEND, traced, timeout),
+            None => self.call(lane, kinds::APPEND, body, timeout),
+        };
         let at = Instant::now();
         let reply = self
             .peer

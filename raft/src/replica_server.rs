@@ -62,7 +62,12 @@ impl ReplicaServer {
     /// Handles an append: entries or a heartbeat.
     pub(crate) fn append(&self, request: Request, reply: Reply) {
         let bytes = request.body.len();
-        let Ok(append) = message::decode_append(request.body) else {
+        let body = if request.kind == kinds::TRACED_APPEND {
+            self.replica.parts.progress.traced.unwrap(request.body)
+        } else {
+            Ok(request.body)
+        };
+        let Ok(append) = body.and_then(message::decode_append) else {
             return reply.send(Err(RemoteError::code(kinds::BAD_MESSAGE)));
         };
         if request.lane == Lane::Control {

@@ -42,6 +42,7 @@ use crate::entries::{Effects, apply_entry};
 use crate::format::ClusterFormat;
 use crate::shard::EventSink;
 use crate::snapshot::{Builder, SnapshotData};
+use crate::traced_entries::TracedEntries;
 use crate::types::{Entry, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::{message, watch};
 
@@ -77,6 +78,7 @@ pub(crate) struct Progress {
     closed: AtomicBool,
     /// Cancelled when the state machine is dropped.
     ended: CancellationToken,
+    pub(crate) traced: Arc<TracedEntries>,
 }
 
 impl Progress {
@@ -87,8 +89,9 @@ impl Progress {
     }
 
     /// The progress of a replica that has applied nothing.
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(group: GroupId) -> Self {
         Self {
+            traced: Arc::new(TracedEntries::new(group)),
             applied: Mutex::new(None),
             installed: Mutex::new(None),
             index: watch::Sender::new(0),
@@ -210,7 +213,7 @@ pub(crate) struct StateMachine {
 impl StateMachine {
     /// Opens the state machine of a store, with the state that is in it.
     pub(crate) fn open(parts: Parts) -> Result<Self, StateError> {
-        let progress = Arc::new(Progress::new());
+        let progress = Arc::new(Progress::new(parts.group));
         let mut machine = Self {
             parts,
             applied: None,
@@ -286,7 +289,11 @@ impl StateMachine {
             ..Effects::default()
         };
         let mut txn = tablet.begin();
+        let mut spans = Vec::new();
         for (entry, _) in &batch {
+            self.progress
+                .traced
+                .begin("apply", &entry.log_id, &mut spans);
             apply_entry(&mut txn, entry, &mut effects)
                 .map_err(|error| self.record_failure(&error.into()))?;
         }
@@ -302,6 +309,7 @@ impl StateMachine {
             tokio::time::sleep(DISK_FULL_RETRY).await;
             self.check_open()?;
         }
+        drop(spans);
         let took = u64::try_from(began.elapsed().as_micros()).unwrap_or(0);
         self.progress
             .apply_micros

@@ -26,9 +26,11 @@ pub struct ListedJoinToken {
 pub struct ClusterCredentials {
     /// The reports of the nodes.
     pub nodes: Vec<NodeCredentials>,
-    /// Nodes without a report that a replacement waits for: they are silent, or run a program before 0.10.0. Lost nodes and
-    /// silent edges are in neither list.
+    /// Nodes without a report that a replacement waits for: they are silent, or run a program before 0.10.0.
     pub missing: Vec<u64>,
+    /// Silent nodes that it does not wait for: edges, lost nodes, and those of a lost region. They need the new files before
+    /// they return.
+    pub skipped: Vec<u64>,
 }
 
 /// The credentials that a node uses. Authorities are named by the SHA-256 hash of their certificates.
@@ -45,8 +47,8 @@ pub struct NodeCredentials {
     pub admits: Option<String>,
     /// Its cluster secrets, the oldest first. The first one without an end is in use.
     pub secrets: Vec<ClusterSecret>,
-    /// How many operator's keys it accepts.
-    pub operator_keys: usize,
+    /// Hashes of the operator's keys that it accepts, made with the first cluster secret.
+    pub operator_keys: Vec<String>,
     /// Why it does not use what its files have.
     pub problems: Vec<String>,
 }

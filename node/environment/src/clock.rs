@@ -1,7 +1,7 @@
 //! The machine's wall clock. Only this file reads it; all other code gets time as an argument or through
 //! [`model::time::Clock`].
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use model::time::{Clock, UnixMillis};
 
@@ -9,16 +9,23 @@ use model::time::{Clock, UnixMillis};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
 
-impl Clock for SystemClock {
+impl SystemClock {
+    /// The time in the clock's full resolution. A clock before 1970 is wrong in any case, so it counts as 1970.
     #[expect(
         clippy::disallowed_methods,
         reason = "the only reader of wall time; it calls the C library, where a test can replace the clock"
     )]
+    #[must_use]
+    pub fn since_1970() -> Duration {
+        SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+    }
+}
+
+impl Clock for SystemClock {
     fn now(&self) -> UnixMillis {
-        // A clock before 1970 is wrong in any case, so it counts as 1970.
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let millis = now.map_or(0, |since| since.as_millis());
-        UnixMillis(u64::try_from(millis).unwrap_or(u64::MAX))
+        UnixMillis(u64::try_from(Self::since_1970().as_millis()).unwrap_or(u64::MAX))
     }
 }
 

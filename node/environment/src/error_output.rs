@@ -1,15 +1,18 @@
-//! The end of what a program has written to standard error, as the cause of its failure.
+//! What a program that has failed says of the cause on standard error.
 //!
-//! The program handles secrets. So the lines of a shell's trace are left out, and words that look like keys are masked.
+//! The program handles secrets, and any word of its output may be one. So only phrases of a fixed list are reported.
 
 use std::io::Read as _;
 use std::process::ChildStderr;
 
 /// Bytes that are kept, and that are read at a time.
 const KEPT_BYTES: usize = 64 * 1024;
-/// Most lines and characters of a cause.
-const CAUSE_LINES: usize = 2;
-const CAUSE_CHARACTERS: usize = 400;
+/// How shells, key stores and their clients name a cause, in lower case.
+const CAUSES: &str = "no such file|permission denied|access denied|accessdenied|not authorized|unauthorized|forbidden|not found|\
+    notfound|does not exist|connection refused|connection reset|could not connect|no route to host|unreachable|no such host|\
+    could not resolve|timed out|timeout|deadline exceeded|sealed|expired|invalid token|missing client token|credentials|\
+    not logged in|certificate|decrypt|disabled|throttl|too many requests|rate limit|unavailable|internal server error|\
+    no space left|read-only file system|syntax error|usage:";
 
 /// See the module.
 pub(crate) struct ErrorOutput {
@@ -34,34 +37,23 @@ impl ErrorOutput {
         self.end.drain(..self.end.len().saturating_sub(KEPT_BYTES));
     }
 
-    /// A colon and the last lines. Empty if there are none.
+    /// The end of a sentence about the failure. Empty if the program has written nothing.
     pub(crate) fn cause(&mut self) -> String {
         self.read();
-        let text = String::from_utf8_lossy(&self.end);
-        let lines: Vec<&str> = text
-            .lines()
-            .map(str::trim)
-            .filter(|line| !line.is_empty() && !line.starts_with('+'))
+        let text = String::from_utf8_lossy(&self.end).to_lowercase();
+        let found: Vec<&str> = CAUSES
+            .split('|')
+            .filter(|cause| text.contains(cause))
             .collect();
-        if lines.is_empty() {
-            return String::new();
+        if !found.is_empty() {
+            format!(
+                ", and its error output has the words `{}`",
+                found.join("`, `")
+            )
+        } else if text.trim().is_empty() {
+            String::new()
+        } else {
+            "; run it by hand to see its error output, which may have secrets".to_owned()
         }
-        let last = lines[lines.len().saturating_sub(CAUSE_LINES)..].join(" ");
-        let masked: String = last.split_inclusive(ends_word).map(mask).collect();
-        format!(": {masked:.CAUSE_CHARACTERS$}")
-    }
-}
-
-fn ends_word(letter: char) -> bool {
-    !letter.is_ascii_alphanumeric() && !"+/_-".contains(letter)
-}
-
-fn mask(part: &str) -> String {
-    let word = part.trim_end_matches(ends_word);
-    let has_digit = word.bytes().any(|byte| byte.is_ascii_digit());
-    if word.len() >= 32 || word.len() >= 6 && has_digit {
-        part.replace(word, "***")
-    } else {
-        part.to_owned()
     }
 }

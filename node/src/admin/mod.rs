@@ -343,8 +343,11 @@ impl AdminHooks for Hooks {
 
     async fn admin(&self, request: AdminRequest) -> AdminReply {
         let method = request.method.clone();
-        // Too short for the text of a join token, which a client may send in place of its id.
-        let path = format!("{:.32}", request.path);
+        let path = match request.path.strip_prefix("join-tokens/") {
+            // A client may send the text of a token in place of its id.
+            Some(id) if id.len() != 16 => "join-tokens/{token}".to_owned(),
+            _ => request.path.clone(),
+        };
         let changes =
             !matches!(request.method, Method::GET | Method::HEAD) && path != "backups/compare";
         let act = format!("{method} {path}");

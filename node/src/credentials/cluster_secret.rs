@@ -15,18 +15,32 @@ use gateway::ClusterSecrets;
 use model::time::UnixMillis;
 use secrecy::SecretBox;
 
-use super::survey::check_complete;
+use super::survey::{Poll, check_complete};
 
 /// For how long the tokens of a replaced secret are taken.
 const GRACE: Duration = Duration::from_hours(1);
 /// The file in the data folder that has the ends, as JSON.
 const ENDS_FILE: &str = "replaced-secrets";
 
+/// How this node's cluster secret compares with those of the others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Agreement {
+    /// Too few of them have answered.
+    #[default]
+    Unknown,
+    /// More nodes have it than any other one.
+    Agreed,
+    /// As many have another one. The node stays ready, because no other would serve better.
+    Disputed,
+    /// More nodes have another one, or it was replaced.
+    Outvoted,
+}
+
 /// See the module.
 pub(super) struct SecretRotation {
     /// Never empty.
     keys: Vec<Key>,
-    /// By the secrets' ids. The last of `keys` has no end.
+    /// By the secrets' ids. None is forgotten, so an old file brings no secret back.
     ends: BTreeMap<String, u64>,
     saved_ends: BTreeMap<String, u64>,
 }
@@ -35,11 +49,15 @@ fn id_of(key: &Key) -> String {
     hex::encode(&blake3::derive_key("psp-edge 2026 cluster secret id", key.expose())[..16])
 }
 
-/// Whether a node with `own` takes the tokens of one with `other`, and signs exports as that does.
-fn takes(own: &[ClusterSecret], other: &[ClusterSecret]) -> bool {
-    let current = other.iter().find(|secret| secret.ends.is_none());
-    own.first().map(|first| &first.id) == other.first().map(|first| &first.id)
-        && current.is_some_and(|current| own.iter().any(|secret| secret.id == current.id))
+/// Whether two nodes take each other's tokens, and sign exports alike.
+fn agree(one: &[ClusterSecret], other: &[ClusterSecret]) -> bool {
+    let takes = |own: &[ClusterSecret], other: &[ClusterSecret]| {
+        let current = other.iter().find(|secret| secret.ends.is_none());
+        current.is_some_and(|current| own.iter().any(|secret| secret.id == current.id))
+    };
+    one.first().map(|first| &first.id) == other.first().map(|first| &first.id)
+        && takes(one, other)
+        && takes(other, one)
 }
 
 impl SecretRotation {
@@ -47,70 +65,91 @@ impl SecretRotation {
     pub(super) fn load(keys: Vec<Key>, data: &Path) -> Self {
         let json = std::fs::read(data.join(ENDS_FILE)).unwrap_or_default();
         let ends: BTreeMap<String, u64> = serde_json::from_slice(&json).unwrap_or_default();
-        let mut loaded = Self {
+        Self {
             keys,
             saved_ends: ends.clone(),
             ends,
-        };
-        loaded.keep_ends_of_older();
-        loaded
+        }
     }
 
-    fn older(&self) -> Vec<String> {
-        self.keys.iter().rev().skip(1).map(id_of).collect()
-    }
-
-    fn keep_ends_of_older(&mut self) {
-        let older = self.older();
-        self.ends.retain(|id, _| older.contains(id));
-    }
-
-    /// The position of the secret that issues tokens.
-    fn current(&self) -> usize {
+    /// The position of the secret that issues tokens. `None` if the file has only replaced ones.
+    fn current(&self) -> Option<usize> {
         self.keys
             .iter()
-            .take_while(|key| self.ends.contains_key(&id_of(key)))
-            .count()
+            .position(|key| !self.ends.contains_key(&id_of(key)))
     }
 
     /// Whether the file has a secret that is not in use yet.
     pub(super) fn has_newer(&self) -> bool {
-        self.current() + 1 < self.keys.len()
+        self.current()
+            .is_some_and(|current| current + 1 < self.keys.len())
     }
 
-    /// Takes the file's present content. Only a node that `differs` from the others may give up a secret that it uses.
-    pub(super) fn replace_file(&mut self, keys: Vec<Key>, differs: bool) -> Result<(), String> {
-        let current = self.keys[self.current()].expose();
+    /// Takes the file's present content. A node may give up a secret that it uses only while others have another one.
+    pub(super) fn replace_file(
+        &mut self,
+        keys: Vec<Key>,
+        agreement: Agreement,
+    ) -> Result<(), String> {
+        let has = |own: &Key| keys.iter().any(|key| key.expose() == own.expose());
         let is_continued = keys[0].expose() == self.keys[0].expose()
-            && keys.iter().any(|key| key.expose() == current);
-        if !is_continued && !differs {
+            && self
+                .current()
+                .is_none_or(|current| has(&self.keys[current]));
+        if !is_continued && matches!(agreement, Agreement::Agreed | Agreement::Unknown) {
             return Err("the file must keep its first line, which signs exports, and the secret in use: put them back, and add a secret with `pspd key new-secret`".to_owned());
         }
         self.keys = keys;
-        self.keep_ends_of_older();
         Ok(())
     }
 
-    /// Takes over the ends that other nodes have set. The earliest one counts.
+    /// Takes over the ends that other nodes have set for the secrets of this one. The earliest one counts.
     pub(super) fn learn(&mut self, others: &[NodeCredentials]) {
+        let own: Vec<String> = self.keys.iter().map(id_of).collect();
         for secret in others.iter().flat_map(|node| &node.secrets) {
-            if let Some(end) = secret.ends {
+            if let Some(end) = secret.ends.filter(|_| own.contains(&secret.id)) {
                 let known = self.ends.entry(secret.id.clone()).or_insert(end);
                 *known = end.min(*known);
             }
         }
-        self.keep_ends_of_older();
     }
 
-    /// Whether more nodes disagree with this one than agree, itself included. `None` without a majority.
-    pub(super) fn differs(&self, others: &[NodeCredentials]) -> Option<bool> {
+    /// Compares the nodes that agree with this one, itself included, with the largest group of the others.
+    pub(super) fn compare(&self, poll: &Poll) -> Agreement {
+        if self.current().is_none() {
+            return Agreement::Outvoted;
+        }
         let own = self.listed();
-        let against = others
+        let agreeing = |with: &[ClusterSecret]| {
+            poll.reports
+                .iter()
+                .filter(|node| agree(with, &node.secrets))
+                .count()
+        };
+        let others = poll
+            .reports
             .iter()
-            .filter(|node| !takes(&own, &node.secrets) || !takes(&node.secrets, &own))
-            .count();
-        let with = 1 + others.len() - against;
-        (!others.is_empty() && against != with).then_some(against > with)
+            .filter(|node| !agree(&own, &node.secrets));
+        let against = others
+            .map(|node| agreeing(&node.secrets))
+            .max()
+            .unwrap_or(0);
+        let with = 1 + agreeing(&own);
+        if against > with {
+            Agreement::Outvoted
+        } else if with > against + poll.silent {
+            Agreement::Agreed
+        } else if against == with && poll.silent == 0 {
+            Agreement::Disputed
+        } else {
+            Agreement::Unknown
+        }
+    }
+
+    /// A hash of an operator's key that only holders of the first secret can try guesses against.
+    pub(super) fn name_operator_key(&self, key: &str) -> String {
+        let salt = blake3::derive_key("psp-edge 2026 operator key id", self.keys[0].expose());
+        hex::encode(&blake3::keyed_hash(&salt, key.as_bytes()).as_bytes()[..8])
     }
 
     /// Begins to use the newest secret, if it is the newest of all nodes.
@@ -131,7 +170,7 @@ impl SecretRotation {
                 other.node
             ));
         }
-        for id in self.older() {
+        for id in self.keys.iter().rev().skip(1).map(id_of) {
             self.ends.entry(id).or_insert_with(|| now.plus(GRACE).0);
         }
         tracing::info!("the new cluster secret is in use");
@@ -161,15 +200,18 @@ impl SecretRotation {
 
     pub(super) fn for_gateway(&self, now: UnixMillis) -> ClusterSecrets {
         let boxed = |key: &Key| SecretBox::new(Box::new(*key.expose()));
-        let current = &self.keys[self.current()];
-        let others = self.keys.iter().filter(|key| {
-            key.expose() != current.expose()
-                && self.ends.get(&id_of(key)).is_none_or(|end| now.0 < *end)
+        let current = self.current();
+        let others = self.keys.iter().enumerate().filter(|(at, key)| {
+            Some(*at) != current && self.ends.get(&id_of(key)).is_none_or(|end| now.0 < *end)
         });
         ClusterSecrets {
             first: boxed(&self.keys[0]),
-            current: boxed(current),
-            others: others.map(boxed).collect(),
+            // A node that has only replaced secrets is not ready, and nothing that it issues is taken.
+            current: current.map_or_else(
+                || SecretBox::new(Box::new(rand::random())),
+                |at| boxed(&self.keys[at]),
+            ),
+            others: others.map(|(_, key)| boxed(key)).collect(),
         }
     }
 }
@@ -198,7 +240,7 @@ mod tests {
         });
         ClusterCredentials {
             nodes: nodes.collect(),
-            missing: Vec::new(),
+            ..ClusterCredentials::default()
         }
     }
 
@@ -228,7 +270,8 @@ mod tests {
         );
         assert_eq!(used(&own, 999), [1, 2]);
         own.switch(&reports(&[&own]), UnixMillis(0)).unwrap();
-        own.replace_file(keys(&[1, 2, 3]), false).unwrap();
+        own.replace_file(keys(&[1, 2, 3]), Agreement::Agreed)
+            .unwrap();
         own.switch(&reports(&[&own]), UnixMillis(30 * 60_000))
             .unwrap();
         let mut joined = node(&[1, 2, 3]);
@@ -241,18 +284,49 @@ mod tests {
         }
     }
 
+    fn compared(own: &SecretRotation, others: &[&[u8]], silent: usize) -> Agreement {
+        let others: Vec<_> = others.iter().map(|bytes| node(bytes)).collect();
+        let reports = reports(&others.iter().collect::<Vec<_>>()).nodes;
+        own.compare(&Poll { reports, silent })
+    }
+
     #[test]
-    fn only_a_node_that_is_outvoted_gives_up_its_secret() {
-        let (mut wrong, right) = (node(&[9]), node(&[1]));
-        assert_eq!(right.differs(&reports(&[&wrong]).nodes), None);
-        assert_eq!(
-            right.differs(&reports(&[&wrong, &node(&[1, 2])]).nodes),
-            Some(false)
+    fn only_a_larger_group_outvotes_a_node() {
+        let own = node(&[1]);
+        assert_eq!(compared(&own, &[], 0), Agreement::Agreed);
+        assert_eq!(compared(&own, &[&[1]], 1), Agreement::Agreed);
+        assert_eq!(compared(&own, &[&[9], &[1, 2]], 0), Agreement::Agreed);
+        assert_eq!(compared(&own, &[], 2), Agreement::Unknown);
+        assert_eq!(compared(&own, &[&[9]], 1), Agreement::Unknown);
+        assert_eq!(compared(&own, &[&[8], &[9]], 0), Agreement::Disputed);
+        assert_eq!(compared(&own, &[&[9], &[9]], 0), Agreement::Outvoted);
+    }
+
+    #[test]
+    fn a_node_gives_up_its_secret_only_while_others_have_another_one() {
+        let mut wrong = node(&[9]);
+        assert!(wrong.replace_file(keys(&[1]), Agreement::Agreed).is_err());
+        assert!(
+            wrong
+                .replace_file(keys(&[1, 9]), Agreement::Agreed)
+                .is_err()
         );
-        assert_eq!(wrong.differs(&reports(&[&right, &right]).nodes), Some(true));
-        assert!(wrong.replace_file(keys(&[1]), false).is_err());
-        assert!(wrong.replace_file(keys(&[1, 9]), false).is_err());
-        wrong.replace_file(keys(&[1]), true).unwrap();
+        wrong.replace_file(keys(&[1]), Agreement::Outvoted).unwrap();
         assert_eq!(used(&wrong, 0), [1]);
+    }
+
+    #[test]
+    fn a_start_with_an_old_file_brings_no_replaced_secret_back() {
+        let (data, mut own) = (tempfile::tempdir().unwrap(), node(&[1, 2]));
+        own.switch(&reports(&[&own]), UnixMillis(0)).unwrap();
+        own.unsaved().unwrap()(data.path()).unwrap();
+        let mut stale = SecretRotation::load(keys(&[1]), data.path());
+        assert_eq!(compared(&stale, &[&[1], &[1]], 0), Agreement::Outvoted);
+        let secrets = stale.for_gateway(UnixMillis(0).plus(GRACE));
+        assert!(secrets.others.is_empty() && *secrets.current.expose_secret() != [1; 32]);
+        stale
+            .replace_file(keys(&[1, 2]), Agreement::Outvoted)
+            .unwrap();
+        assert_eq!(used(&stale, 60), [2]);
     }
 }

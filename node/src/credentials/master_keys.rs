@@ -21,7 +21,7 @@ fn master_keys(from: &SecretFiles) -> Result<Vec<MasterKey>, SecretError> {
         .collect())
 }
 
-/// Reads the master keys. The oldest one encrypts new keys until the cluster names another one.
+/// Reads the master keys. None of them encrypts a new key until the cluster has named it.
 pub(crate) fn key_ring(config: &Config) -> Result<KeyRing, Problem> {
     if !config.secrets.has_master_key() {
         let text = "this node joined to store sessions, so it needs the master key";
@@ -37,7 +37,7 @@ pub(crate) fn key_ring(config: &Config) -> Result<KeyRing, Problem> {
     })?;
     let mut keys = keys.into_iter();
     let oldest = keys.next().expect("the list of keys is not empty");
-    Ok(KeyRing::new(oldest, keys.collect()))
+    Ok(KeyRing::new(oldest, keys.collect()).unchecked())
 }
 
 /// The task `master-keys` (`tasks.rs`): reads the master keys again every [`RELOAD_INTERVAL`], and adds new ones to

@@ -16,17 +16,20 @@ mod survey;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use api::credentials::NodeCredentials;
 use certificates::Certificates;
 pub(crate) use certificates::{authority, expiry_of};
+pub(crate) use cluster_secret::Agreement;
 use cluster_secret::SecretRotation;
 use environment::config::Config;
 use environment::exit::{Exit, OrProblem as _, Problem, chain};
-use environment::secrets::{RELOAD_INTERVAL, read_cluster_secrets, read_operator_keys};
+use environment::secrets::{
+    RELOAD_INTERVAL, read_api_key, read_cluster_secrets, read_operator_keys,
+};
 use model::time::Clock;
+use parking_lot::Mutex;
 use raft::host::Host;
 use secrecy::{ExposeSecret as _, SecretString};
 pub(crate) use survey::of_all;
@@ -37,7 +40,7 @@ use crate::metrics::SECRET_RELOAD_FAILED;
 /// How often the files are read.
 const READ_INTERVAL: Duration = Duration::from_secs(2);
 /// The same for a node that has just started, until it has compared its cluster secret.
-const FIRST_INTERVAL: Duration = Duration::from_millis(200);
+const FIRST_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The credentials in use.
 pub(crate) struct Watcher {
@@ -47,8 +50,7 @@ pub(crate) struct Watcher {
     secrets: SecretRotation,
     /// When the cluster secrets were last compared with those of other nodes.
     compared: Option<Instant>,
-    /// Whether most other nodes have another cluster secret.
-    differs: Arc<AtomicBool>,
+    agreement: Arc<Mutex<Agreement>>,
     operator_keys: Vec<SecretString>,
     /// By the key in `[secrets]`.
     problems: BTreeMap<&'static str, String>,
@@ -75,15 +77,15 @@ impl Watcher {
             clock,
             secrets,
             compared: None,
-            differs: Arc::default(),
+            agreement: Arc::default(),
             operator_keys,
             problems: BTreeMap::new(),
         })
     }
 
-    /// Says whether most other nodes have another cluster secret.
-    pub(crate) fn secret_differs(&self) -> Arc<AtomicBool> {
-        Arc::clone(&self.differs)
+    /// The result of the last comparison of the cluster secret.
+    pub(crate) fn agreement(&self) -> Arc<Mutex<Agreement>> {
+        Arc::clone(&self.agreement)
     }
 
     /// The task `credentials` (`tasks.rs`).
@@ -124,6 +126,13 @@ impl Watcher {
 
     async fn reload_operator_keys(&mut self) -> Result<(), String> {
         let keys = self.with_files(operator_keys).await?;
+        let api_key = self
+            .with_files(|config| read_api_key(&config.secrets.api_key))
+            .await;
+        // A node without `admin.require_key` may have started with it.
+        if api_key.is_ok_and(|key| contains(&keys, &key) && !contains(&self.operator_keys, &key)) {
+            return Err("it has the key of secrets.api_key, whose clients would be operators: make another one".to_owned());
+        }
         for old in self.operator_keys.iter().map(SecretString::expose_secret) {
             let new = || keys.iter().map(SecretString::expose_secret);
             if new().all(|key| key != old) && new().any(|key| key.starts_with(old)) {
@@ -154,23 +163,23 @@ impl Watcher {
     }
 
     async fn follow_secrets(&mut self, host: &Host) -> Result<(), String> {
-        let differed = self.differs.load(Ordering::Relaxed);
+        let mut agreement = *self.agreement.lock();
         let keys = self
             .with_files(|config| read_cluster_secrets(&config.secrets.cluster_secret))
             .await;
-        let mut followed = keys.and_then(|keys| self.secrets.replace_file(keys, differed));
-        if differed
+        let mut followed = keys.and_then(|keys| self.secrets.replace_file(keys, agreement));
+        let is_due = agreement != Agreement::Agreed
             || self.secrets.has_newer()
             || self
                 .compared
-                .is_none_or(|at| at.elapsed() >= RELOAD_INTERVAL)
-        {
-            let others = survey::of_oldest(host).await;
-            self.secrets.learn(&others);
-            if let Some(differs) = self.secrets.differs(&others) {
-                self.differs.store(differs, Ordering::Relaxed);
-                self.compared = Some(Instant::now());
+                .is_none_or(|at| at.elapsed() >= RELOAD_INTERVAL);
+        if is_due && let Some(poll) = survey::of_oldest(host).await {
+            self.secrets.learn(&poll.reports);
+            match self.secrets.compare(&poll) {
+                Agreement::Unknown => {}
+                known => (agreement, self.compared) = (known, Some(Instant::now())),
             }
+            *self.agreement.lock() = agreement;
         }
         if self.secrets.has_newer() && survey::is_among_oldest(host) {
             followed = followed.and(self.secrets.switch(&of_all(host).await, self.clock.now()));
@@ -179,12 +188,11 @@ impl Watcher {
             self.with_files(move |config| save(&config.data)).await?;
             self.secrets.note_saved();
         }
-        if self.differs.load(Ordering::Relaxed) {
-            return Err(
-                "most nodes have another cluster secret: give this node their file".to_owned(),
-            );
+        match agreement {
+            Agreement::Outvoted => Err("most nodes have another cluster secret, or a newer one: give this node their file. If that is lost, use `pspd key new-secret`".to_owned()),
+            Agreement::Disputed => Err("the nodes have different cluster secrets: give all of them the same file".to_owned()),
+            Agreement::Agreed | Agreement::Unknown => followed,
         }
-        followed
     }
 
     fn note(&mut self, secret: &'static str, outcome: Result<(), String>) {
@@ -201,7 +209,11 @@ impl Watcher {
     fn publish(&self, host: &Host, certificates: &Certificates) {
         let report = NodeCredentials {
             secrets: self.secrets.listed(),
-            operator_keys: self.operator_keys.len(),
+            operator_keys: self
+                .operator_keys
+                .iter()
+                .map(|key| self.secrets.name_operator_key(key.expose_secret()))
+                .collect(),
             problems: self
                 .problems
                 .iter()
@@ -224,4 +236,10 @@ pub(crate) fn operator_keys(config: &Config) -> Result<Vec<SecretString>, Proble
     Ok(keys
         .or_problem(Exit::Config, || "cannot read a secret")?
         .unwrap_or_default())
+}
+
+/// Whether `keys` has this one.
+pub(crate) fn contains(keys: &[SecretString], key: &SecretString) -> bool {
+    keys.iter()
+        .any(|own| own.expose_secret() == key.expose_secret())
 }

@@ -2,45 +2,62 @@
 
 use api::credentials::{ClusterCredentials, NodeCredentials};
 use model::id::NodeId;
+use model::status::{ClusterStatus, NodeStatus};
 use raft::host::Host;
 
 /// So many nodes switch the cluster secret, and all others compare theirs with these. So the calls grow only with the cluster.
 const OLDEST_NODES: usize = 5;
 
+/// The answers of the oldest nodes that store sessions, without this one.
+#[derive(Default)]
+pub(super) struct Poll {
+    pub(super) reports: Vec<NodeCredentials>,
+    /// Those that do not answer. Nodes with a program before 0.10.0 are in neither field.
+    pub(super) silent: usize,
+}
+
+/// Whether the cluster waits for a node that is silent.
+fn is_awaited(status: &ClusterStatus, node: &NodeStatus) -> bool {
+    let mut regions = status.regions.iter();
+    let has_lost_region =
+        regions.any(|region| region.region == node.region && region.standing == "lost");
+    node.role != client::EDGE && !node.lost && !has_lost_region
+}
+
 /// The reports of all nodes, this one included.
 pub(crate) async fn of_all(host: &Host) -> ClusterCredentials {
-    let mut nodes = host.status().nodes;
-    nodes.retain(|node| !node.lost);
+    let status = host.status();
     let answers = host
-        .credentials_of(nodes.iter().map(|node| NodeId(node.id)).collect())
+        .credentials_of(status.nodes.iter().map(|node| NodeId(node.id)).collect())
         .await;
     let mut all = ClusterCredentials::default();
-    for node in nodes {
-        match answers
-            .get(&NodeId(node.id))
-            .map(|json| serde_json::from_slice::<NodeCredentials>(json))
-        {
+    for node in &status.nodes {
+        let answer = answers.get(&NodeId(node.id));
+        match answer.map(|json| serde_json::from_slice::<NodeCredentials>(json)) {
             Some(Ok(report)) => all.nodes.push(NodeCredentials {
                 node: node.id,
                 ..report
             }),
-            // Edges come and go.
-            None if node.role == client::EDGE => {}
+            None if !is_awaited(&status, node) => all.skipped.push(node.id),
             None | Some(Err(_)) => all.missing.push(node.id),
         }
     }
     all
 }
 
-/// The reports of the oldest nodes that store sessions, without this one.
-pub(super) async fn of_oldest(host: &Host) -> Vec<NodeCredentials> {
-    let mut others = oldest(host);
+/// `None` until this node knows the cluster.
+pub(super) async fn of_oldest(host: &Host) -> Option<Poll> {
+    let mut others = Some(oldest(host)).filter(|nodes| !nodes.is_empty())?;
     others.retain(|node| *node != host.node());
+    let asked = others.len();
     let answers = host.credentials_of(others).await;
-    answers
-        .values()
-        .filter_map(|json| serde_json::from_slice(json).ok())
-        .collect()
+    Some(Poll {
+        reports: answers
+            .values()
+            .filter_map(|json| serde_json::from_slice(json).ok())
+            .collect(),
+        silent: asked - answers.len(),
+    })
 }
 
 pub(super) fn is_among_oldest(host: &Host) -> bool {
@@ -48,11 +65,8 @@ pub(super) fn is_among_oldest(host: &Host) -> bool {
 }
 
 fn oldest(host: &Host) -> Vec<NodeId> {
-    let nodes = host
-        .status()
-        .nodes
-        .into_iter()
-        .filter(|node| !node.lost && node.role != client::EDGE);
+    let status = host.status();
+    let nodes = status.nodes.iter().filter(|node| is_awaited(&status, node));
     nodes
         .map(|node| NodeId(node.id))
         .take(OLDEST_NODES)

@@ -41,11 +41,15 @@ use crate::host_admin::HostAdmin;
 use crate::metrics::Registry;
 use crate::sso::OidcProvider;
 use crate::tasks::{self, Tasks};
+use crate::traces::Exporter;
 use crate::usage_sink::UsageSink;
 use crate::webhooks::{AddressGuard, WebhookSender};
 use crate::{cluster_id, join, rebuild, retained};
 
 mod groups;
+
+/// How long a node that stops waits for the receiver of its last spans.
+const LAST_SPANS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a node that stops may take to store the last uses of sessions and API keys.
 const LAST_USES_TIMEOUT: Duration = Duration::from_secs(2);
@@ -87,6 +91,7 @@ struct Node {
     service: Arc<Service>,
     host: Arc<Host>,
     tasks: Tasks,
+    traces: Option<Exporter>,
 }
 
 impl Node {
@@ -100,6 +105,7 @@ impl Node {
 
         let secrets = gateway_secrets(config)?;
         crate::backups::check(config)?;
+        let traces = Exporter::from_config(config)?;
         let needs_master_key = join::needs_master_key(config);
         let keys = if needs_master_key {
             master_keys::key_ring(config)?
@@ -132,7 +138,7 @@ impl Node {
             gateway.credentials(),
             Arc::<ClusterClock>::clone(&clock),
         )?;
-        let secret_differs = watcher.secret_differs();
+        let agreement = watcher.agreement();
         let guard = AddressGuard::new(config.webhooks.clone());
         gateway.set_address_check(Arc::new(guard.clone()));
         if let Some(provider) = OidcProvider::from_config(config)? {
@@ -163,6 +169,10 @@ impl Node {
             let from = config.secrets.clone();
             tasks.start("master-keys", master_keys::reload(from, ring.clone()));
         }
+        let traces = traces.map(|exporter| exporter.start(host.node()));
+        if let Some(exporter) = &traces {
+            tasks.start("traces", exporter.clone().run());
+        }
         start_deliveries(&mut tasks, config, &service, guard)?;
         // Until then the node says that it starts, and no other one can join.
         if let Some(marker) = recovered {
@@ -173,7 +183,7 @@ impl Node {
             Arc::clone(&service),
             Arc::clone(&backups),
             needs_master_key.then_some(ring),
-            secret_differs,
+            agreement,
         )));
         tasks.start("backups", backups.run());
         tracing::info!(node = %host.node(), took = ?began.elapsed(), "node started");
@@ -183,6 +193,7 @@ impl Node {
             service,
             host,
             tasks,
+            traces,
         })
     }
 
@@ -252,6 +263,9 @@ impl Node {
         self.service.close();
         self.tasks.end().await;
         close_groups(&self.host, config).await;
+        if let Some(mut exporter) = self.traces {
+            drop(timeout(LAST_SPANS_TIMEOUT, exporter.export()).await);
+        }
         tracing::info!(took = ?began.elapsed(), "node stopped");
     }
 }

@@ -40,6 +40,10 @@ pub(super) struct Metrics {
     pub(super) keys_ending: Gauge,
     pub(super) copies_sent: Counter,
     pub(super) copies_degraded: Counter,
+    pub(super) locks_taken: Counter,
+    pub(super) locks_renewed: Counter,
+    pub(super) locks_broken: Counter,
+    pub(super) locks_lost: Counter,
 }
 
 impl Metrics {
@@ -65,6 +69,10 @@ impl Metrics {
             keys_ending: gauge!("psp_api_keys_ending"),
             copies_sent: counter!("psp_copies_sent_total"),
             copies_degraded: counter!("psp_copies_degraded_total"),
+            locks_taken: counter!("psp_locks_total", "event" => "taken"),
+            locks_renewed: counter!("psp_locks_total", "event" => "renewed"),
+            locks_broken: counter!("psp_locks_total", "event" => "broken"),
+            locks_lost: counter!("psp_locks_total", "event" => "lost"),
         }
     }
 
@@ -115,6 +123,9 @@ fn describe() {
         counter "psp_service_cache_misses_total";
         /// Decrypted documents in memory.
         gauge "psp_service_cache_bytes" in Bytes;
+        /// Locks of the sessions that this node leads: taken, renewed, broken, and requests with the token of a lock that
+        /// had ended (lost).
+        counter "psp_locks_total";
         /// Watches open on this node.
         gauge "psp_service_watchers";
         /// Watches that had to skip versions.

@@ -265,13 +265,15 @@ pub(crate) async fn admit(
     if let Some(reason) = program.incompatibility(inner.format.applied()) {
         return Err(refuse(reason));
     }
-    grant(inner, from, request).await.map_err(|error| {
-        tracing::warn!(%error, "a node was not admitted");
-        match error {
-            ClusterChangeError::Refused(reason) => refuse(reason),
-            other => refuse(other.to_string()),
-        }
-    })
+    grant(inner, from, request, &program)
+        .await
+        .map_err(|error| {
+            tracing::warn!(%error, "a node was not admitted");
+            match error {
+                ClusterChangeError::Refused(reason) => refuse(reason),
+                other => refuse(other.to_string()),
+            }
+        })
 }
 
 /// Refuses to rebuild a node that still answers, that was removed, or whose replacement has started. So a copy of its
@@ -333,15 +335,22 @@ async fn check_join(
     })
 }
 
+const OLDER_THAN_ROTATION: &str = "the cluster's certificate authority is being replaced, which needs pspd 0.10.0: upgrade the node";
+
 async fn grant(
     inner: &Arc<Inner>,
     from: Option<NodeId>,
     request: AdmissionRequest,
+    program: &Program,
 ) -> Result<Bytes, ClusterChangeError> {
     let authority = inner
         .credentials
         .authority()
         .ok_or(ClusterChangeError::NoAuthority)?;
+    let trusted = authority.trusted();
+    if trusted != authority.certificate() && !program.reads(Format::SEVERAL_AUTHORITIES) {
+        return Err(ClusterChangeError::Refused(OLDER_THAN_ROTATION.to_owned()));
+    }
     let rebuilt = from.filter(|node| request.replaces == Some(*node));
     // Nodes of version 0.1.0 use the request id as it is. While the cluster may have such nodes, another attempt of
     // this rebuild may reach one of them.
@@ -428,7 +437,7 @@ async fn grant(
     Ok(codec::encode(&Admission {
         node,
         certificate: Blob(certificate.into()),
-        authority: Blob(authority.trusted().into()),
+        authority: Blob(trusted.into()),
         meta,
     }))
 }

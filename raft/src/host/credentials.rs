@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use super::Host;
 use crate::kinds;
 use crate::transport::ca::Authority;
-use crate::transport::{Call, CallError};
+use crate::transport::{Call, CallError, RemoteError};
 
 /// How long a node has to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -53,17 +53,22 @@ impl Host {
         *self.inner.credentials.report.lock() = report;
     }
 
-    /// The reports of those `nodes` that answer. A report is empty if its node starts, stops, or runs a program before 0.10.0.
+    /// The reports of those `nodes` that answer. A report is empty if its node runs a program before 0.10.0.
     pub fn credentials_of(&self, nodes: Vec<NodeId>) -> BoxFuture<'_, BTreeMap<NodeId, Bytes>> {
         let inner = &*self.inner;
         let ask = move |node: NodeId| async move {
-            if node == inner.me {
-                return Some((node, inner.credentials.report()));
-            }
-            let call = Call::control(kinds::CREDENTIALS, Bytes::new(), ANSWER_TIMEOUT);
-            match inner.transport().peer(node).call(call).await {
-                Ok(report) => Some((node, report)),
-                Err(CallError::Remote(_)) => Some((node, Bytes::new())),
+            let answer = if node == inner.me {
+                Ok(inner.credentials.report())
+            } else {
+                let call = Call::control(kinds::CREDENTIALS, Bytes::new(), ANSWER_TIMEOUT);
+                inner.transport().peer(node).call(call).await
+            };
+            match answer {
+                // A node that starts has published nothing yet.
+                Ok(report) => (!report.is_empty()).then_some((node, report)),
+                Err(CallError::Remote(error)) if error.code == RemoteError::NO_KIND => {
+                    Some((node, Bytes::new()))
+                }
                 Err(_silent) => None,
             }
         };

@@ -280,7 +280,11 @@ pub(super) async fn start_from_store(
     let progress = machine.progress();
     let network = Network::new(inner.transport().clone(), group, Arc::clone(&progress));
     let acks = network.acks();
-    let log_store = LogStore::new(log.clone(), Arc::clone(&inner.format));
+    let log_store = LogStore::new(
+        log.clone(),
+        Arc::clone(&inner.format),
+        Arc::clone(&progress.traced),
+    );
     let raft = Raft::new(inner.me.0, Arc::new(config), network, log_store, machine)
         .await
         .map_err(|error| match progress.damage() {
@@ -312,13 +316,14 @@ fn start(inner: &Arc<Inner>, replica: Arc<Replica>) {
     let group = replica.parts.group;
     let (raft, time) = (replica.parts.raft.clone(), Arc::clone(&replica.time));
     let format = Arc::clone(&inner.format);
+    let traced = Arc::clone(&replica.parts.progress.traced);
     let kind = match group {
         GroupId::Meta => {
             let proposer = Proposer::new();
             let runner = proposer.clone();
             inner
                 .tasks
-                .spawn(async move { runner.run(raft, time, format).await });
+                .spawn(async move { runner.run(raft, time, format, traced).await });
             let replica = Arc::clone(&replica);
             OpenReplicaKind::Meta(Arc::new(MetaReplica { replica, proposer }))
         }
@@ -327,7 +332,7 @@ fn start(inner: &Arc<Inner>, replica: Arc<Replica>) {
             let runner = proposer.clone();
             inner
                 .tasks
-                .spawn(async move { runner.run(raft, time, format).await });
+                .spawn(async move { runner.run(raft, time, format, traced).await });
             OpenReplicaKind::Shard(Arc::new(ShardReplica {
                 replica: Arc::clone(&replica),
                 proposer,

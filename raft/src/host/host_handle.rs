@@ -12,6 +12,7 @@ use model::id::{GroupId, NodeId, RegionId};
 use model::meta::{MetaCommand, MetaOutcome};
 use model::service::GatewayInfo;
 use model::state::StateRead;
+use spans::{Span, Value};
 use tokio::time::Instant;
 
 use super::admit::ClusterChangeError;
@@ -225,14 +226,23 @@ impl Peers for WeakHost {
             Lane::Data
         };
         let deadline = Instant::now() + timeout;
+        let host = self.host.upgrade().ok_or(PeerError::NotSent)?;
+        let mut span = Span::child("call node", spans::Kind::Client).in_group(group);
+        span.set("psp.peer", Value::Number(to.0));
+        let (kind, body) = match span.context() {
+            Some(context) if host.format.applied() >= Format::TRACES => (
+                kinds::TRACED_SERVICE,
+                [&context.to_bytes()[..], &body].concat().into(),
+            ),
+            _ => (kinds::SERVICE, body),
+        };
         let call = |lane, timeout| Call {
             lane,
-            kind: kinds::SERVICE,
+            kind,
             group,
             body: body.clone(),
             timeout,
         };
-        let host = self.host.upgrade().ok_or(PeerError::NotSent)?;
         let mut answer = relay::call(&host, to, call(lane, timeout)).await;
         // A short request may have an answer that is too long for this lane.
         let has_no_room = |error: &CallError| matches!(error, CallError::Remote(error) if error.code == RemoteError::OVERLOADED);
@@ -242,6 +252,7 @@ impl Peers for WeakHost {
             // The first call was handled, so nothing is known of the outcome.
             answer = again.map_err(|_no_answer| CallError::Closed);
         }
+        let answer = answer.inspect_err(|_| span.fail("no_answer"));
         answer.map_err(|error| match error {
             CallError::Timeout | CallError::Closed => PeerError::OutcomeUnknown,
             // The call reached its handler, which ended or had no space for its answer.

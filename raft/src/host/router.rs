@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use model::codec;
 use model::id::{GroupId, NodeId};
 use model::meta::{MetaCommand, MetaOutcome};
+use spans::{Span, SpanContext};
 use tokio::time::Instant;
 
 use super::inner::Inner;
@@ -81,13 +82,14 @@ impl LiveHost {
             return reply.send(Err(RemoteError::code(RemoteError::NO_GROUP)));
         }
         let Some(opened) = self.0.open_replica(request.group) else {
-            if request.kind == kinds::APPEND && groups::may_create(&self.0, request.group) {
+            let is_append = matches!(request.kind, kinds::APPEND | kinds::TRACED_APPEND);
+            if is_append && groups::may_create(&self.0, request.group) {
                 self.create(request.group);
             }
             return reply.send(Err(RemoteError::code(RemoteError::NO_GROUP)));
         };
         match request.kind {
-            kinds::APPEND => opened.server.append(request, reply),
+            kinds::APPEND | kinds::TRACED_APPEND => opened.server.append(request, reply),
             kinds::VOTE => opened.server.vote(request, reply, false),
             kinds::PRE_VOTE => opened.server.vote(request, reply, true),
             _ => opened.server.transfer(request, reply),
@@ -181,7 +183,7 @@ impl LiveHost {
         match relay::receive(&self.0, request) {
             Ok(RelayedCall::ForThisNode(request)) => match request.kind {
                 kinds::META => self.meta(&request, reply),
-                kinds::SERVICE => self.service(request, reply),
+                kinds::SERVICE | kinds::TRACED_SERVICE => self.service(request, reply),
                 Kind(_) => reply.send(Err(RemoteError::code(RemoteError::NO_KIND))),
             },
             Ok(RelayedCall::Forward(further)) => {
@@ -197,11 +199,23 @@ impl LiveHost {
         let Some(attached) = self.0.service.get().cloned() else {
             return reply.send(Err(RemoteError::code(kinds::NOT_READY)));
         };
+        let Request {
+            from,
+            group,
+            mut body,
+            ..
+        } = request;
+        let mut parent = None;
+        if request.kind == kinds::TRACED_SERVICE {
+            let Some((context, rest)) = SpanContext::split_from(&body) else {
+                return reply.send(Err(RemoteError::code(kinds::BAD_MESSAGE)));
+            };
+            (parent, body) = (Some(context), body.slice_ref(rest));
+        }
+        let span = Span::below(parent, "answer node", spans::Kind::Server).in_group(group);
         self.0.tasks.spawn(async move {
-            let Request {
-                from, group, body, ..
-            } = request;
-            reply.send(Ok(attached.inbound.handle(from, group, body).await));
+            let answer = attached.inbound.handle(from, group, body);
+            reply.send(Ok(spans::within(span.context(), answer).await));
         });
     }
 }
@@ -236,7 +250,11 @@ impl InboundHandler for Router {
             return reply.send(Err(RemoteError::code(kinds::NOT_READY)));
         };
         match request.kind {
-            kinds::APPEND | kinds::VOTE | kinds::PRE_VOTE | kinds::TRANSFER => {
+            kinds::APPEND
+            | kinds::TRACED_APPEND
+            | kinds::VOTE
+            | kinds::PRE_VOTE
+            | kinds::TRANSFER => {
                 host.group(request, reply);
             }
             kinds::READ_INDEX => host.read_index(request, reply),
@@ -249,7 +267,7 @@ impl InboundHandler for Router {
             kinds::LOAD => reply.send(Ok(load::answer(&host.0))),
             kinds::CREDENTIALS => reply.send(Ok(host.0.credentials.report())),
             kinds::RELEASE => host.release(request, reply),
-            kinds::SERVICE => host.service(request, reply),
+            kinds::SERVICE | kinds::TRACED_SERVICE => host.service(request, reply),
             kinds::RELAY => host.relayed_call(request, reply),
             Kind(_) => reply.send(Err(RemoteError::code(RemoteError::NO_KIND))),
         }

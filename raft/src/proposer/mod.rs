@@ -13,6 +13,7 @@
 //! that still waits at its deadline is taken back, and was not appended.
 
 mod batch_delay;
+mod kind;
 mod pause;
 
 use std::collections::VecDeque;
@@ -22,21 +23,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use model::format::Format;
 use model::id::NodeId;
 use model::limits::{MAX_BATCH_BYTES, MAX_BATCH_COMMANDS};
-use model::meta::{MetaCommand, MetaEntry, MetaOutcome};
-use model::shard::{Command, Outcome, ShardEntry};
-use model::time::UnixMillis;
 use openraft::error::ClientWriteError;
 use parking_lot::Mutex;
+use spans::SpanContext;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use self::batch_delay::BatchDelay;
+pub(crate) use self::kind::{GroupKind, MetaKind, ShardKind};
 use self::pause::pause_after;
-use crate::entries::GroupEntry;
 use crate::format::ClusterFormat;
 use crate::log_time::LogTime;
 use crate::shard::ProposeError;
-use crate::types::{ApplyReply, Callback, Raft, WriteResult};
+use crate::traced_entries::TracedEntries;
+use crate::types::{Callback, Raft, WriteResult};
 
 /// Maximum number of commands that wait for an entry.
 const MAX_WAITING: usize = 8192;
@@ -44,96 +44,6 @@ const MAX_WAITING: usize = 8192;
 const MAX_WAITING_BYTES: usize = 32 << 20;
 /// Maximum number of entries in progress. More than one only while full batches wait.
 const MAX_ENTRIES: usize = 4;
-
-/// The kind of a group, shard or meta: its commands, outcomes and entries.
-pub(crate) trait GroupKind: Send + Sync + 'static {
-    /// A command that is proposed.
-    type Command: Send + 'static;
-    /// The outcome of a command.
-    type Outcome: Send + 'static;
-
-    /// The approximate size of a command, in bytes.
-    fn weight(command: &Self::Command) -> usize;
-    /// Whether a command may wait for small commands.
-    fn is_bulk(command: &Self::Command) -> bool;
-    /// The format in which entries are proposed. Only the meta group proposes a format that the cluster does not write
-    /// yet, to raise it.
-    fn format(known: &ClusterFormat) -> Format;
-    /// Makes an entry of these commands.
-    fn entry(format: Format, log_time: UnixMillis, commands: Vec<Self::Command>) -> GroupEntry;
-    /// The outcomes in the reply to an entry.
-    fn outcomes(reply: ApplyReply) -> Vec<Self::Outcome>;
-}
-
-/// A shard's group.
-pub(crate) struct ShardKind;
-
-impl GroupKind for ShardKind {
-    type Command = Command;
-    type Outcome = Outcome;
-
-    fn weight(command: &Command) -> usize {
-        command.weight()
-    }
-
-    fn is_bulk(command: &Command) -> bool {
-        matches!(command, Command::PutChunk { .. })
-    }
-
-    fn format(known: &ClusterFormat) -> Format {
-        known.applied()
-    }
-
-    fn entry(format: Format, log_time: UnixMillis, commands: Vec<Command>) -> GroupEntry {
-        GroupEntry::Shard(ShardEntry {
-            apply_version: format.apply_version(),
-            log_time,
-            commands,
-        })
-    }
-
-    fn outcomes(reply: ApplyReply) -> Vec<Outcome> {
-        match reply {
-            ApplyReply::Shard(outcomes) => outcomes,
-            ApplyReply::None | ApplyReply::Meta(_) => Vec::new(),
-        }
-    }
-}
-
-/// The meta group.
-pub(crate) struct MetaKind;
-
-impl GroupKind for MetaKind {
-    type Command = MetaCommand;
-    type Outcome = MetaOutcome;
-
-    fn weight(_: &MetaCommand) -> usize {
-        1024
-    }
-
-    fn is_bulk(_: &MetaCommand) -> bool {
-        false
-    }
-
-    fn format(known: &ClusterFormat) -> Format {
-        known.proposed()
-    }
-
-    fn entry(format: Format, log_time: UnixMillis, commands: Vec<MetaCommand>) -> GroupEntry {
-        GroupEntry::Meta(MetaEntry {
-            apply_version: format.apply_version(),
-            log_time,
-            commands,
-        })
-    }
-
-    fn outcomes(reply: ApplyReply) -> Vec<MetaOutcome> {
-        match reply {
-            ApplyReply::Meta(outcomes) => outcomes,
-            ApplyReply::None | ApplyReply::Shard(_) => Vec::new(),
-        }
-    }
-}
 
 /// The outcome of a command, or `None` for a tick.
 type Answer<K> = Result<Option<<K as GroupKind>::Outcome>, ProposeError>;
@@ -145,6 +55,7 @@ struct Waiting<K: GroupKind> {
     /// Set by the proposer when it takes the command, or by the caller when it gives up: the first one decides.
     claimed: Arc<AtomicBool>,
     answer: oneshot::Sender<Answer<K>>,
+    span: Option<SpanContext>,
 }
 
 struct Queues<K: GroupKind> {
@@ -244,6 +155,7 @@ impl<K: GroupKind> Proposer<K> {
             weight,
             claimed: Arc::clone(&claimed),
             answer,
+            span: spans::current(),
         };
         self.push(waiting, bulk)?;
         match timeout_at(deadline, outcome).await {
@@ -305,7 +217,13 @@ impl<K: GroupKind> Proposer<K> {
     }
 
     /// Proposes waiting commands until the group stops.
-    pub(crate) async fn run(&self, raft: Raft, time: Arc<LogTime>, format: Arc<ClusterFormat>) {
+    pub(crate) async fn run(
+        &self,
+        raft: Raft,
+        time: Arc<LogTime>,
+        format: Arc<ClusterFormat>,
+        traced: Arc<TracedEntries>,
+    ) {
         loop {
             let Some(batch) = self.take() else {
                 let pause = {
@@ -329,8 +247,12 @@ impl<K: GroupKind> Proposer<K> {
                 continue;
             };
             let Batch { waiting, entry } = batch;
+            let parents: Vec<_> = waiting.iter().filter_map(|one| one.span).collect();
             let (commands, answers) = split(waiting);
             let data = K::entry(K::format(&format), log_time, commands).encode();
+            if !parents.is_empty() && format.applied() >= Format::TRACES {
+                traced.propose(&data, parents);
+            }
             let done = Callback::new(move |result: WriteResult| {
                 drop(entry);
                 answer::<K>(answers, result);

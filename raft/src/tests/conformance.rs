@@ -71,7 +71,11 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
             format: Arc::clone(&format),
         })
         .unwrap();
-        let store = LogStore::new(log.group(group.to_raw()), format);
+        let store = LogStore::new(
+            log.group(group.to_raw()),
+            format,
+            Arc::clone(&machine.progress().traced),
+        );
         let guard = Guard {
             _log: log,
             _folder: folder,

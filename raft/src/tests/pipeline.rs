@@ -72,7 +72,7 @@ impl Leader {
         let follower = Arc::new(Follower::default());
         let transport = net.join(NodeId(1), Arc::new(Follower::default()));
         let there = net.join(NodeId(2), Arc::clone(&follower) as _);
-        let progress = Arc::new(Progress::new());
+        let progress = Arc::new(Progress::new(model::id::GroupId::Meta));
         let mut network = Network::new(transport, shard(0), Arc::clone(&progress));
         let acks = network.acks();
         let (appends, mut requests) = mpsc::channel(16);

@@ -115,6 +115,10 @@ impl Format {
     pub const BACKUP_SERVICE: Self = Self(15);
     /// The end of a join token can be changed also while the most tokens are valid.
     pub const REVOKED_TOKENS: Self = Self(15);
+    /// A node that joins takes several certificate authorities.
+    pub const SEVERAL_AUTHORITIES: Self = Self(15);
+    /// Calls and appends between nodes may carry the context of a trace.
+    pub const TRACES: Self = Self(15);
 
     /// The draft of this format that this program writes; `None` if the format is released.
     #[must_use]

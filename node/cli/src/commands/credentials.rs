@@ -1,5 +1,6 @@
 //! `pspd cluster credentials`, `pspd key new-secret`, and `pspd node join-tokens` and `revoke-token`.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use api::credentials::{ClusterCredentials, JoinTokens, NodeCredentials};
@@ -14,6 +15,9 @@ use serde_json::{Value, json};
 use super::Context;
 use super::membership::TOKENS;
 use super::output::{self, Output, cells};
+
+/// The position of this column.
+const OPERATOR_KEYS: usize = 5;
 
 /// Prints what each node uses. Fails while the nodes differ, so that a script can wait for a step of a replacement.
 pub(super) async fn show(context: &Context) -> Result<(), Problem> {
@@ -34,6 +38,11 @@ pub(super) async fn show(context: &Context) -> Result<(), Problem> {
             all.nodes.iter().map(row),
         )?;
     }
+    for node in &all.skipped {
+        console::note(&format!(
+            "node {node} is silent and is left out: it needs the new files before it returns"
+        ));
+    }
     let faults = faults(&all);
     if faults.is_empty() {
         Ok(())
@@ -47,9 +56,7 @@ pub(super) async fn show(context: &Context) -> Result<(), Problem> {
 
 fn row(node: &NodeCredentials) -> [String; 6] {
     let short = |hash: &String| format!("{hash:.8}");
-    let mut trusted: Vec<String> = node.trusted.iter().map(short).collect();
-    trusted.sort();
-    trusted.dedup();
+    let set = |hashes: &[String]| Vec::from_iter(BTreeSet::from_iter(hashes.iter().map(short)));
     let secret = (1..)
         .zip(&node.secrets)
         .find(|(_, secret)| secret.ends.is_none());
@@ -58,10 +65,10 @@ fn row(node: &NodeCredentials) -> [String; 6] {
     cells![
         node.node,
         short(&node.issuer),
-        trusted,
+        set(&node.trusted),
         node.admits.as_ref().map(short),
         secret,
-        node.operator_keys
+        set(&node.operator_keys)
     ]
 }
 
@@ -88,22 +95,18 @@ fn faults(all: &ClusterCredentials) -> Vec<String> {
             ));
         }
     }
-    let rows: Vec<_> = all.nodes.iter().map(row).collect();
     for (column, what) in [
         (1, "issuers"),
         (2, "trusted authorities"),
         (4, "cluster secrets"),
-        (5, "numbers of operator's keys"),
+        (OPERATOR_KEYS, "operator's keys"),
     ] {
         // An edge needs no operator's key.
-        let mut values = rows
+        let nodes = all
+            .nodes
             .iter()
-            .map(|row| &row[column])
-            .filter(|value| *value != "0");
-        if values
-            .next()
-            .is_some_and(|first| values.any(|value| value != first))
-        {
+            .filter(|node| column != OPERATOR_KEYS || !node.operator_keys.is_empty());
+        if BTreeSet::from_iter(nodes.map(|node| row(node)[column].clone())).len() > 1 {
             faults.push(format!("the nodes have different {what}"));
         }
     }
@@ -155,4 +158,28 @@ async fn ask(servers: Http, method: Method, path: &str) -> Result<Value, Problem
             .call(&Call::new(method, path))
             .await?,
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_with_as_many_but_other_operators_keys_differ() {
+        let faults_of = |keys: [&[&str]; 3]| {
+            let nodes = keys.map(|keys| NodeCredentials {
+                operator_keys: keys.iter().map(ToString::to_string).collect(),
+                ..NodeCredentials::default()
+            });
+            faults(&ClusterCredentials {
+                nodes: nodes.into(),
+                ..ClusterCredentials::default()
+            })
+        };
+        assert!(faults_of([&["a", "b"], &["b", "a"], &[]]).is_empty());
+        assert_eq!(
+            faults_of([&["a"], &["b"], &["a"]]),
+            ["the nodes have different operator's keys"]
+        );
+    }
 }

@@ -36,7 +36,7 @@ pub(super) async fn join_token(context: &Context, request: &JoinTokenInput) -> R
         let hint = "a token with --uses 2 or more may be valid for up to 366 days";
         return Err(Problem::new(Exit::Usage, text).hint(hint));
     }
-    let servers = context.admin()?;
+    let servers = storage_nodes(context.admin()?).await;
     if request.region.is_none() && request.role.is_none() {
         refuse_while_founding(&servers).await?;
     }

@@ -25,6 +25,7 @@ mod scale;
 mod sso;
 #[cfg(test)]
 mod tests;
+mod traces;
 mod webhooks;
 
 pub use backup::{BackupConfig, Keep, Schedule};
@@ -32,6 +33,7 @@ pub use cluster::{ClusterConfig, Join, Member, OtherRegion, Rebuild, Role};
 pub use overlay::Source;
 pub use scale::{KubernetesConfig, ProviderKind, ScaleConfig, Thousandths};
 pub use sso::SsoConfig;
+pub use traces::TracesConfig;
 pub use webhooks::{AddressRange, WebhooksConfig};
 
 /// Upper bound of `gateway.large_request_timeout`. It keeps `not_after` within the model's bound.
@@ -85,6 +87,9 @@ pub struct Config {
     /// What the node logs.
     #[serde(default)]
     pub log: LogConfig,
+    /// [Traces](traces.md) by OpenTelemetry. Set the same values on all nodes.
+    #[serde(default)]
+    pub traces: TracesConfig,
     /// Time limits for the steps of a shutdown.
     #[serde(default)]
     pub stop: StopLimits,
@@ -163,6 +168,8 @@ pub struct SecretFiles {
     pub usage_sink_token: Option<PathBuf>,
     /// File with the secrets that sign requests to `usage.sink`, one in each line. Default: no signature.
     pub usage_sink_secret: Option<PathBuf>,
+    /// File with headers for `traces.endpoint`, a line such as `Authorization: Bearer TOKEN` for each. Default: none.
+    pub traces_headers: Option<PathBuf>,
     /// File with the secret of `sso.client_id`. Default: the console is a public client.
     pub sso_client_secret: Option<PathBuf>,
     /// Certificate chain of the client listener, in PEM. Set it together with `secrets.tls_key`. The node reads both
@@ -312,6 +319,7 @@ impl Config {
         .chain(&mut secrets.operator_key)
         .chain(&mut secrets.usage_sink_token)
         .chain(&mut secrets.usage_sink_secret)
+        .chain(&mut secrets.traces_headers)
         .chain(&mut secrets.sso_client_secret)
         .chain(&mut secrets.tls_certificate)
         .chain(&mut secrets.tls_key)

@@ -116,6 +116,7 @@ fn structs() -> BTreeMap<String, Vec<Field>> {
         "src/config/cluster.rs",
         "src/config/scale.rs",
         "src/config/sso.rs",
+        "src/config/traces.rs",
         "src/config/webhooks.rs",
         "../../gateway/api/src/limits.rs",
     ] {

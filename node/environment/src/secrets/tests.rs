@@ -92,12 +92,12 @@ fn an_error_never_shows_the_content() {
 fn the_error_of_a_program_has_its_cause_but_no_secret() {
     let key = "ab".repeat(32);
     let script = format!(
-        "yes | head -c 200000 >&2; set -x; echo sealed: hvs.CAESIJ8x1q7Lm {key} >&2; exit 2"
+        "yes | head -c 200000 >&2; set -x; echo Vault is sealed: password hunter {key} >&2; exit 2"
     );
     let error = run_master_key_command(&["sh".into(), "-c".into(), script]).unwrap_err();
     let text = crate::exit::chain(&error);
     assert!(
-        text.ends_with("exit status: 2: y sealed: hvs.*** ***"),
+        text.ends_with("exit status: 2, and its error output has the words `sealed`"),
         "{text}"
     );
 }

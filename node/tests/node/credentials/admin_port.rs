@@ -53,13 +53,22 @@ async fn changes_need_the_key_and_a_revoked_token_admits_no_node() {
         &cluster.fails(&format!("node revoke-token -- {token}")),
         &["16 hexadecimal digits"],
     );
+    let pasted = format!("{}/admin/v1/join-tokens/{token}", cluster.node(0).admin);
+    let pasted = cluster
+        .http
+        .delete(pasted)
+        .bearer_auth(cluster.dev_file().operator_key);
+    assert_eq!(
+        pasted.send().await.unwrap().status(),
+        StatusCode::BAD_REQUEST
+    );
     cluster.run(&format!("node revoke-token {id}"));
     assert_eq!(
         cluster.json("node join-tokens -o json"),
         json!({"tokens": []})
     );
     assert_contains(&join(2).ended().await.1, &["was revoked"]);
-    assert!(!cluster.logs().contains(token));
+    assert!(!cluster.logs().contains(&token[..16]));
 }
 
 #[tokio::test]
@@ -88,4 +97,15 @@ async fn the_last_authority_and_the_second_of_three_nodes_leave_only_by_force() 
     assert_contains(&cluster.fails("node remove 2"), &["one node", "--force"]);
     cluster.run("node remove 2 --force");
     until_logged(&cluster, 0, "set admin.require_key").await;
+}
+
+#[tokio::test]
+async fn of_two_removals_at_once_on_different_nodes_at_most_one_is_done() {
+    let cluster = start().await;
+    let remove = async |asked: usize, id: u64| {
+        let url = format!("{}/admin/v1/nodes/{id}", cluster.node(asked).admin);
+        cluster.http.delete(url).send().await.unwrap().status()
+    };
+    let statuses = <[StatusCode; 2]>::from(tokio::join!(remove(0, 2), remove(1, 3)));
+    assert!(statuses.contains(&StatusCode::BAD_REQUEST), "{statuses:?}");
 }

@@ -32,13 +32,9 @@ async fn until_logged(cluster: &Cluster, node: usize, text: &str) {
 
 async fn until_succeeds(cluster: &Cluster, line: &str) {
     until(line, async || {
-        pause().await;
+        // A run of the command takes processor time from the nodes.
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
         cluster.pspd(line).status.success().then_some(())
     })
     .await;
-}
-
-/// Between two runs of a command, which take processor time from the nodes.
-async fn pause() {
-    tokio::time::sleep(std::time::Duration::from_millis(200)).await;
 }

@@ -64,6 +64,9 @@ async fn the_cluster_secret_and_the_operators_key_are_replaced_and_the_old_ones_
         "n".repeat(30),
     );
 
+    write(&keys, &key);
+    until_logged(&cluster, 0, "the key of secrets.api_key").await;
+    assert!(!opens(&cluster, 0, &key).await);
     write(&keys, &format!("{old}{new}"));
     cluster.run(&format!("key new-secret {}", files[0].display()));
     until_logged(&cluster, 0, "a line of its own").await;
@@ -77,12 +80,12 @@ async fn the_cluster_secret_and_the_operators_key_are_replaced_and_the_old_ones_
     }
     cluster.dev_node("start", 1);
     until_all(&cluster, |node| {
-        node["operatorKeys"] == 2 && node["secrets"][0]["ends"].is_u64()
+        node["operatorKeys"][1].is_string() && node["secrets"][0]["ends"].is_u64()
     })
     .await;
     assert!(opens(&cluster, 2, &old).await && opens(&cluster, 2, &new).await);
     write(&keys, &new);
-    until_all(&cluster, |node| node["operatorKeys"] == 1).await;
+    until_all(&cluster, |node| node["operatorKeys"][1].is_null()).await;
     for node in 0..3 {
         assert!(opens(&cluster, node, &new).await && !opens(&cluster, node, &old).await);
         ok(clients.get(node, &key, &old_page).await);

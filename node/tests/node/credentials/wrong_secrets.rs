@@ -104,7 +104,7 @@ async fn a_key_store_and_a_sink_that_fail_are_logged_with_the_cause_and_counted(
     Clients::of(&cluster).create(0, &cluster.key("payg")).await;
     fs::remove_file(key).unwrap();
     until_logged(&cluster, 0, "Connection refused").await;
-    until_logged(&cluster, 0, "exit status: 1: cat:").await;
+    until_logged(&cluster, 0, "its error output has the words `no such file`").await;
     for series in [
         r#"psp_secret_reload_failed{secret="master_key"}"#,
         "psp_usage_sink_failures_total",

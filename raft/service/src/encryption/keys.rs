@@ -133,7 +133,8 @@ struct MasterKeys {
     removed: Vec<MasterKey>,
     /// Whether the key that the cluster uses is missing.
     lacks: bool,
-    is_confirmed: bool,
+    /// Whether the key that wraps has still to be compared with the cluster's.
+    is_unchecked: bool,
     /// Numbers of missing keys that were needed, at most [`MAX_MISSING_KEYS`].
     missing: BTreeSet<u32>,
 }
@@ -159,7 +160,7 @@ impl KeyRing {
             older: others,
             removed: Vec::new(),
             lacks: false,
-            is_confirmed: false,
+            is_unchecked: false,
             missing: BTreeSet::new(),
         };
         Self {
@@ -238,10 +239,18 @@ impl KeyRing {
         self.masters.read().lacks
     }
 
-    /// Whether the key that wraps has been found to be the cluster's, at any time since the start.
+    /// The same ring, which wraps no new key until its own has been found to be the cluster's.
     #[must_use]
-    pub fn is_confirmed(&self) -> bool {
-        self.masters.read().is_confirmed
+    pub fn unchecked(self) -> Self {
+        self.masters.write().is_unchecked = true;
+        self
+    }
+
+    /// Whether new keys may be wrapped: the key that wraps is the cluster's.
+    #[must_use]
+    pub fn may_wrap(&self) -> bool {
+        let ring = self.masters.read();
+        !ring.lacks && !ring.is_unchecked
     }
 
     /// Notes that the key that wraps cannot become the first one of a new cluster. Returns whether that is news.
@@ -253,13 +262,13 @@ impl KeyRing {
     pub(crate) fn use_key(&self, wanted: &MasterKeyId) -> bool {
         let mut ring = self.masters.write();
         if ring.current.as_ref().map(MasterKey::name) == Some(*wanted) {
-            (ring.lacks, ring.is_confirmed) = (false, true);
+            (ring.lacks, ring.is_unchecked) = (false, false);
             return true;
         }
         let at = ring.older.iter().position(|key| key.name() == *wanted);
         ring.lacks = at.is_none();
         let Some(at) = at else { return false };
-        ring.is_confirmed = true;
+        ring.is_unchecked = false;
         let next = ring.older.swap_remove(at);
         let before = ring.current.replace(next);
         ring.older.extend(before);
@@ -295,10 +304,10 @@ impl KeyRing {
         })?;
         // With a wrong key, intact data looks damaged.
         open_secret(&wrapping, kind, id, owner, form).map_err(|error| {
-            if self.lacks_cluster_key() {
-                SealError::NoMasterKey(id)
-            } else {
+            if self.may_wrap() {
                 error
+            } else {
+                SealError::NoMasterKey(id)
             }
         })
     }

@@ -69,7 +69,7 @@ impl KeyRing {
         if !group.is_leader() {
             return Err(TryError::NotLeader(group.leader()));
         }
-        if self.lacks_cluster_key() {
+        if !self.may_wrap() {
             return Err(TryError::NotReady(NotReadyReason::NoMasterKey));
         }
         let command = if group.id().is_directory() {

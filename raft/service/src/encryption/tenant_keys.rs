@@ -38,7 +38,7 @@ pub(crate) async fn tenant_keys(
     if keys.newest() > 0 && has_index {
         return Ok(keys);
     }
-    if ring.lacks_cluster_key() {
+    if !ring.may_wrap() {
         return Err(TryError::NotReady(NotReadyReason::NoMasterKey));
     }
     // Another request may create either key first. That key is then used.

@@ -136,7 +136,7 @@ impl ShardWriter {
             };
             self.leases.may_serve(job.group.id(), Some(position))?;
         }
-        if self.node.keys.lacks_cluster_key() {
+        if !self.node.keys.may_wrap() {
             return Err(TryError::NotReady(NotReadyReason::NoMasterKey));
         }
         Ok(())

@@ -100,6 +100,7 @@ impl ShardWriter {
         if commit_lock_end(job, view, state, now).await? {
             return Ok(RoundResult::Again);
         }
+        self.node.metrics.locks_lost.increment(1);
         Ok(refuse(SharingRefusal::LockLost))
     }
 

@@ -326,12 +326,25 @@ impl ShardWriter {
         let job = round.job;
         self.replication
             .note_acknowledged(job.group, job.session_key(), false)?;
+        let metrics = &self.node.metrics;
+        let event = match share.lock {
+            LockUpdate::Set(_) if share.held.is_some() => Some(&metrics.locks_renewed),
+            LockUpdate::Set(_) => Some(&metrics.locks_taken),
+            LockUpdate::End if *round.op == ShareOp::Break => round
+                .state
+                .live_lock(round.now)
+                .map(|_| &metrics.locks_broken),
+            LockUpdate::End | LockUpdate::Keep => None,
+        };
         match job
             .group
             .propose(Command::Share(Box::new(share)), job.deadline)
             .await?
         {
             Outcome::Done { .. } => {
+                if let Some(counter) = event {
+                    counter.increment(1);
+                }
                 self.waiters.served(job.session_key(), round.ticket);
                 Ok(round.reply(report))
             }
