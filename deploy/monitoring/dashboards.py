@@ -42,7 +42,12 @@ def answers(route: str) -> dict[str, str]:
 OVERVIEW: list[list[Panel]] = [
     [
         Stat("Availability", "percentunit", {"": f"1 - {error_ratio('$__range')}"}, "In the chosen time range."),
-        Stat("Error budget left", "percentunit", {"": f"1 - {error_ratio('$__range')} / {BUDGET}"}, "Of 99.99 % in the chosen time range. Choose 30 days for a month's budget."),
+        Stat(
+            "Error budget left",
+            "percentunit",
+            {"": f"1 - {error_ratio('$__range')} / {BUDGET}"},
+            "Of 99.99 % in the chosen time range. Choose 30 days for a month's budget.",
+        ),
         Stat("Nodes that answer", "none", {"": "sum(up)"}, "Edges included."),
         Stat("Nodes that are ready", "none", {"": "sum(psp_node_ready)"}, "Edges included."),
         Stat("Shards without a leader", "none", {"": 'sum(1 - max by (group) (psp_raft_leads{group=~"r[0-9]+-s.*"}))'}),
@@ -50,7 +55,12 @@ OVERVIEW: list[list[Panel]] = [
     ],
     [
         Panel("Requests", "reqps", {"{{status}}": rate(REQUESTS, "status")}),
-        Panel("Burn rate of the error budget", "none", {window: f"{error_ratio(window)} / {BUDGET}" for window in ("5m", "1h")}, "At 1 the budget lasts exactly. Above 14.4 in both windows, an alert pages."),
+        Panel(
+            "Burn rate of the error budget",
+            "none",
+            {window: f"{error_ratio(window)} / {BUDGET}" for window in ("5m", "1h")},
+            "At 1 the budget lasts exactly. Above 14.4 in both windows, an alert pages.",
+        ),
     ],
     [latency("Time of a write", "psp_service_write_seconds"), latency("Time of a read", "psp_service_read_seconds")],
     [
@@ -72,18 +82,36 @@ STORAGE: list[list[Panel]] = [
         Panel("New terms in 10 minutes", "none", {GROUP: "max by (group) (changes(psp_raft_current_term[10m]))"}),
     ],
     [
-        Panel("Entries not yet applied", "short", {NODE: "sum by (instance) ((psp_raft_last_log_index - psp_raft_last_applied_index) * psp_raft_votes)"}),
-        Panel("Placement", "none", {"groups moving": "max(psp_groups_moving)", "shards that lack replicas": "sum(max by (region) (psp_shards_under_replicated))", "nodes lost": "max(psp_nodes_lost)"}),
+        Panel(
+            "Entries not yet applied",
+            "short",
+            {NODE: "sum by (instance) ((psp_raft_last_log_index - psp_raft_last_applied_index) * psp_raft_votes)"},
+        ),
+        Panel(
+            "Placement",
+            "none",
+            {
+                "groups moving": "max(psp_groups_moving)",
+                "shards that lack replicas": "sum(max by (region) (psp_shards_under_replicated))",
+                "nodes lost": "max(psp_nodes_lost)",
+            },
+        ),
         Panel("Nodes unfit to lead", "none", {"{{reason}}": "sum by (reason) (psp_node_sick)"}),
     ],
     [
-        Panel("Mean time of a log sync", "s", {NODE: f"{rate('psp_log_sync_seconds_total', 'instance')} / {rate('psp_log_batches_total', 'instance')}"}),
+        Panel(
+            "Mean time of a log sync",
+            "s",
+            {NODE: f"{rate('psp_log_sync_seconds_total', 'instance')} / {rate('psp_log_batches_total', 'instance')}"},
+        ),
         Panel("Written to the log", "Bps", {NODE: rate("psp_log_bytes_total", "instance")}),
         Panel("Log segments", "none", {NODE: "psp_log_segments"}),
     ],
     [
         Panel("Free disk above the reserve", "bytes", {NODE: "psp_disk_free_bytes - psp_disk_reserve_bytes"}),
-        Panel("State on disk", "bytes", {NODE: "sum by (instance) (psp_state_disk_bytes)"}, "Without snapshots and log."),
+        Panel(
+            "State on disk", "bytes", {NODE: "sum by (instance) (psp_state_disk_bytes)"}, "Without snapshots and log."
+        ),
         Panel("Cache and memtables", "bytes", {NODE: "psp_state_cache_bytes"}),
     ],
     [
@@ -100,8 +128,19 @@ REGIONS: list[list[Panel]] = [
         Panel("Time of a write, p99", "s", {REGION: quantile(0.99, "psp_service_write_seconds", "le, region")}),
     ],
     [
-        Panel("Storing nodes", "none", {"{{region}}: members": "max by (region) (psp_region_nodes)", "{{region}}: wanted": "max by (region) (psp_scale_desired_nodes)"}),
-        Panel("Failed scaling steps in an hour", "none", {REGION: "sum by (region) (increase(psp_scale_steps_failed_total[1h]))"}),
+        Panel(
+            "Storing nodes",
+            "none",
+            {
+                "{{region}}: members": "max by (region) (psp_region_nodes)",
+                "{{region}}: wanted": "max by (region) (psp_scale_desired_nodes)",
+            },
+        ),
+        Panel(
+            "Failed scaling steps in an hour",
+            "none",
+            {REGION: "sum by (region) (increase(psp_scale_steps_failed_total[1h]))"},
+        ),
         Panel("Live sessions", "short", {REGION: of_shards("psp_sessions", "region")}),
     ],
     [
@@ -130,14 +169,41 @@ USE: list[list[Panel]] = [
         Panel("Reads", "ops", {"{{result}}": rate("psp_service_reads_total", "result")}),
     ],
     [
+        Panel(
+            "Locks",
+            "ops",
+            {"{{event}}": rate("psp_locks_total", "event")},
+            "`lost` counts requests with the token of a lock that had ended.",
+        ),
         Panel("Lock requests", "reqps", answers("lock"), "To take, renew or release. 4xx includes `locked`."),
-        Panel("Time of a lock request", "s", {"p99": "histogram_quantile(0.99, " + rate('psp_http_request_duration_seconds_bucket{route=~".*/lock"}', "le") + ")"}, "Includes the wait for another holder."),
+        Panel(
+            "Time of a lock request",
+            "s",
+            {
+                "p99": "histogram_quantile(0.99, "
+                + rate('psp_http_request_duration_seconds_bucket{route=~".*/lock"}', "le")
+                + ")"
+            },
+            "Includes the wait for another holder.",
+        ),
         Panel("Refresh requests", "reqps", answers("refresh")),
     ],
     [
         latency("Time of a list's page", "psp_service_list_seconds"),
-        Panel("Cache of documents", "ops", {"hits": rate("psp_service_cache_hits_total"), "misses": rate("psp_service_cache_misses_total")}),
-        Panel("Usage sink", "short", {"records behind": "sum(psp_usage_sink_behind_records)", "failures in 10 minutes": "sum(increase(psp_usage_sink_failures_total[10m]))"}, "Needs `usage.sink`."),
+        Panel(
+            "Cache of documents",
+            "ops",
+            {"hits": rate("psp_service_cache_hits_total"), "misses": rate("psp_service_cache_misses_total")},
+        ),
+        Panel(
+            "Usage sink",
+            "short",
+            {
+                "records behind": "sum(psp_usage_sink_behind_records)",
+                "failures in 10 minutes": "sum(increase(psp_usage_sink_failures_total[10m]))",
+            },
+            "Needs `usage.sink`.",
+        ),
     ],
 ]
 

@@ -11,6 +11,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from threading import Event
+from typing import Any
 from urllib.error import HTTPError
 from urllib.parse import urlencode
 from urllib.request import ProxyHandler, Request, build_opener
@@ -90,18 +91,23 @@ def load(gateway: str, key: str, stop: Event) -> None:
 
 @dataclass
 class Live:
-    """The URLs of Prometheus and of the admin listeners."""
+    """The URLs of Prometheus and of the admin listeners, and the cluster's folder."""
 
     prometheus: str
     admins: list[str]
+    data: Path
 
-    def ask(self, path: str, **parameters: str) -> Json:
+    def ask(self, path: str, **parameters: str) -> Any:
         """The data of an answer of Prometheus."""
-        return dict(json.loads(fetch(f"{self.prometheus}/api/v1/{path}?{urlencode(parameters)}"))["data"])
+        return json.loads(fetch(f"{self.prometheus}/api/v1/{path}?{urlencode(parameters)}"))["data"]
 
     def values(self, query: str) -> list[float]:
         """The present values of a query."""
         return [float(series["value"][1]) for series in self.ask("query", query=query)["result"]]
+
+    def alerts(self) -> set[str]:
+        """The names of the alerts that fire, or will if their condition lasts."""
+        return {alert["labels"]["alertname"] for alert in self.ask("alerts")["alerts"]}
 
 
 def scrape_configuration(nodes: list[Json]) -> Json:
@@ -127,7 +133,9 @@ def start(program: str, folder: Path) -> Iterator[Live]:
         sink.bind(("127.0.0.1", 0))
         (folder / "backups").mkdir()
         settings = [f"--set=usage.sink=http://127.0.0.1:{sink.getsockname()[1]}", f"--set=backup.to={folder}/backups"]
-        stack.enter_context(running([program, "dev", f"--data={data}", f"--port={port}", "--regions=eu,us,ap", "--nodes=1", *settings]))
+        stack.enter_context(
+            running([program, "dev", f"--data={data}", f"--port={port}", "--regions=eu,us,ap", "--nodes=1", *settings])
+        )
         assert until((data / "dev.json").exists), "the cluster does not start"
         dev = json.loads((data / "dev.json").read_text())
         copies = [program, "tenant", "set", "enterprise", "--copies=geo-sync", "--failover=automatic", f"--data={data}"]
@@ -141,7 +149,7 @@ def start(program: str, folder: Path) -> Iterator[Live]:
         threads = stack.enter_context(ThreadPoolExecutor())
         stack.callback(stop.set)
         clients = [threads.submit(load, node["http"], dev["keys"]["enterprise"], stop) for node in dev["nodes"]]
-        live = Live(f"http://{address}", [node["admin"] for node in dev["nodes"]])
+        live = Live(f"http://{address}", [node["admin"] for node in dev["nodes"]], data)
         assert until(lambda: live.values("min(sum_over_time(up[1m])) >= 5")), "Prometheus does not scrape"
         yield live
     for client in clients:

@@ -8,8 +8,9 @@ Json = dict[str, Any]
 
 SOURCE = {"type": "prometheus", "uid": "${datasource}"}
 GRID_WIDTH = 24
+METRIC = r"\b(up|(?!psp_cluster\b)(?:psp|pspd|process)_\w+)\b"
 # A metric's name, with the brace of its matchers if it has any.
-SELECTOR = re.compile(r"\b(up|(?!psp_cluster\b)(?:psp|pspd|process)_\w+)\b(\{)?")
+SELECTOR = re.compile(METRIC + r"(\{)?")
 
 
 def restrict(expression: str, matchers: str) -> str:
@@ -37,7 +38,7 @@ def panel_json(panel: Panel) -> Json:
     targets = [
         {
             "refId": chr(ord("A") + index),
-            "expr": restrict(expression, 'job="pspd",psp_cluster=~"$cluster",region=~"$region"'),
+            "expr": restrict(expression, 'job="pspd",psp_cluster="$cluster",region=~"$region"'),
             "legendFormat": legend,
             "instant": is_stat,
             "range": not is_stat,
@@ -61,8 +62,13 @@ def panel_json(panel: Panel) -> Json:
 def variables() -> list[Json]:
     """One cluster, and any of its regions. Where targets lack these labels, the values match the empty label."""
     query = {"type": "query", "datasource": SOURCE, "refresh": 2, "sort": 1}
-    regions = 'label_values(up{job="pspd",psp_cluster=~"$cluster"}, region)'
-    all_by_default = {"multi": True, "includeAll": True, "allValue": ".*", "current": {"value": "$__all"}}
+    regions = 'label_values(up{job="pspd",psp_cluster="$cluster"}, region)'
+    all_by_default = {
+        "multi": True,
+        "includeAll": True,
+        "allValue": ".*",
+        "current": {"text": "All", "value": "$__all"},
+    }
     return [
         {"name": "datasource", "type": "datasource", "query": "prometheus"},
         {"name": "cluster", "query": 'label_values(up{job="pspd"}, psp_cluster)', **query},

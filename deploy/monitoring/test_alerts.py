@@ -13,6 +13,13 @@ from generate import ALERTS, CLUSTER_MATCHER, ROOT, chart_rules
 from panels import Json
 
 RULES = [rule for group in yaml.safe_load(ALERTS.read_text())["groups"] for rule in group["rules"]]
+# Operators route and silence alerts by these names.
+RELEASED_ALERTS = """
+    Down Restarts MixedVersions ErrorBudgetBurn ErrorBudgetSlowBurn GroupWithoutLeader FewerThanThreeCopies NodeLost
+    MovesDoNotEnd SlowWrites RefusesConnections ManyOpenFiles MetaStale UsageSinkBehind UsageEventsRefused DiskFull
+    Damage RepairStuck ScrubLate Sick MasterKeyMissing CertificateEnds ApiKeysEnd ErasureWaits RegionLost
+    RegionSilent LinkCut CopiesBehind SuccessorSilent ConflictsWait
+"""
 
 
 def series(name: str, values: str, node: str = "a", cluster: str = "") -> Json:
@@ -36,6 +43,11 @@ def scraped(case: Case, cluster: str, steps: int) -> list[Json]:
     return found
 
 
+def in_namespace(inputs: list[Json], namespace: str) -> list[Json]:
+    """The series with the label that the Prometheus operator adds."""
+    return [it | {"series": it["series"].replace("{", f'{{namespace="{namespace}",', 1)} for it in inputs]
+
+
 def expect(name: str, inputs: list[Json], minutes: int, fires: str, cluster: str = "") -> Json:
     """A test in which exactly these alerts fire, and only for this cluster."""
     label = cluster and f',psp_cluster="{cluster}"'
@@ -57,7 +69,8 @@ def promtool(folder: Path, tests: list[Json], step: int = 1, rules: Path = ALERT
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
 def test_the_right_alerts_fire_alone_and_beside_another_cluster(case: Case, tmp_path: Path) -> None:
-    step = 1 if case.minutes < 60 else 5
+    # Long cases take larger steps, to save time.
+    step = 1 if case.minutes < 60 else 5 if case.minutes < 300 else 60
     steps = case.minutes // step
     shared = scraped(case, "production", steps) + scraped(CASES[0], "staging", steps)
     tests = [
@@ -68,7 +81,9 @@ def test_the_right_alerts_fire_alone_and_beside_another_cluster(case: Case, tmp_
 
 
 @pytest.mark.parametrize(("started", "scrubbed", "fires"), [(8 * DAY - 600, 0, ""), (0, 600, "ScrubLate")])
-def test_a_scrub_is_late_after_a_week_but_not_the_first(started: int, scrubbed: int, fires: str, tmp_path: Path) -> None:
+def test_a_scrub_is_late_after_a_week_but_not_the_first(
+    started: int, scrubbed: int, fires: str, tmp_path: Path
+) -> None:
     # The clock of promtool begins in 1970, so a zero looks old only after a week.
     inputs = [series("up", "1x8"), series(STARTED, f"{started}x8"), series(SCRUBBED, f"{scrubbed}x8")]
     promtool(tmp_path, [expect("after eight days", inputs, 8 * 1440, fires)], step=1440)
@@ -77,6 +92,22 @@ def test_a_scrub_is_late_after_a_week_but_not_the_first(started: int, scrubbed: 
 def test_adding_the_label_of_the_cluster_raises_no_alert(tmp_path: Path) -> None:
     inputs = scraped(Case("before", "", gone="abc"), "", 8) + scraped(CASES[0], "production", 8)
     promtool(tmp_path, [expect("relabeled", inputs, 8, "")])
+
+
+def test_a_cluster_without_the_label_is_missed_beside_one_with_it(tmp_path: Path) -> None:
+    staging = scraped(Case("staging", "", nodes="ade"), "staging", 8)
+    inputs = scraped(Case("gone", "", gone="abc"), "", 8) + in_namespace(staging, "staging")
+    promtool(tmp_path, [expect("gone", inputs, 8, "TargetsGone")])
+
+
+def test_releases_without_the_label_do_not_hide_a_missing_leader(tmp_path: Path) -> None:
+    staging = in_namespace(scraped(CASES[0], "", 8), "staging")
+    production = in_namespace(scraped(Case("leaderless", "", {LEADS: "0"}), "", 8), "production")
+    tests = [
+        expect("well", staging + in_namespace(scraped(CASES[0], "", 8), "production"), 8, ""),
+        expect("leaderless", staging + production, 8, "GroupWithoutLeader"),
+    ]
+    promtool(tmp_path, tests)
 
 
 def test_a_prometheus_that_never_had_a_target_alerts(tmp_path: Path) -> None:
@@ -92,6 +123,10 @@ def test_the_rules_of_a_release_see_only_its_cluster(tmp_path: Path) -> None:
         expect("never scraped", staging, 8, "TargetsGone", "production"),
     ]
     promtool(tmp_path, tests, rules=rules)
+
+
+def test_released_alerts_keep_their_names() -> None:
+    assert {f"Pspd{alert}" for alert in RELEASED_ALERTS.split()} <= {rule["alert"] for rule in RULES}
 
 
 def test_each_alert_fires_in_some_case() -> None:

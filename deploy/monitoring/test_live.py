@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from live import CLUSTER, SESSIONS_PER_REGION, Live, fetch, start, until
-from queries import dashboard_queries
+from queries import alert_selectors, dashboard_queries, variable_queries
 
 RELEASED_NAMES = {
     "psp_log_sync_microseconds_total": "psp_log_sync_seconds_total",
@@ -16,6 +16,20 @@ RELEASED_NAMES = {
     "psp_raft_last_index": "psp_raft_last_log_index",
     "psp_raft_applied_index": "psp_raft_last_applied_index",
 }
+# A zero would count as data.
+LOADED_PANELS = [
+    "overview: Requests",
+    "overview: Disk in use",
+    "storage: State on disk",
+    "storage: Mean time of a log sync",
+    "regions: Changes copied",
+    "use: Stored bytes",
+    "use: Locks",
+]
+# They begin with the first missing key, and with the first scrub.
+LATE_SERIES = {"psp_master_key_missing_total", "psp_scrub_last_pass_seconds"}
+# They depend on the speed of the machine and on its disk, also while the cluster starts.
+TIMED_ALERTS = {"PspdSick", "PspdSlowWrites", "PspdSuccessorSilent", "PspdLinkCut", "PspdDiskFills"}
 
 
 @pytest.fixture(scope="module")
@@ -37,25 +51,53 @@ def test_every_query_of_every_dashboard_returns_data(live: Live, cluster: str) -
     assert until(all_have_data, 30), "no data:\n" + "\n".join(empty)
 
 
+def test_the_menus_offer_the_cluster_and_its_regions(live: Live) -> None:
+    menus = {
+        label: live.ask(f"label/{label}/values", **{"match[]": selector})
+        for selector, label in variable_queries(CLUSTER)
+    }
+    assert menus == {"psp_cluster": [CLUSTER], "region": ["ap", "eu", "us"]}
+
+
 def test_the_dashboard_counts_each_session_once(live: Live) -> None:
     query = dashboard_queries(CLUSTER)["pspd-use: Live sessions: A"]
     assert until(lambda: live.values(query) == [3 * SESSIONS_PER_REGION], 45), live.values(query)
 
 
-def test_the_rules_notice_the_failing_sink_and_nothing_else(live: Live) -> None:
-    def active() -> set[str]:
-        # These depend on the speed of the machine, also while the cluster starts.
-        timed = {"PspdSick", "PspdSlowWrites", "PspdSuccessorSilent", "PspdLinkCut", "PspdDiskFills"}
-        return {alert["labels"]["alertname"] for alert in live.ask("alerts")["alerts"]} - timed
+@pytest.mark.parametrize("panel", LOADED_PANELS)
+def test_the_load_shows(live: Live, panel: str) -> None:
+    query = dashboard_queries(CLUSTER)[f"pspd-{panel}: A"]
+    assert until(lambda: any(value > 0 for value in live.values(query)), 30), live.values(query)
 
-    assert until(lambda: active() == {"PspdUsageSinkFails"}), active()
+
+def test_each_selector_of_an_alert_finds_a_series(live: Live) -> None:
+    def unmatched() -> set[str]:
+        return {selector for selector in alert_selectors() if not live.values(selector)}
+
+    assert until(lambda: unmatched() == LATE_SERIES, 30), unmatched()
+
+
+def test_the_rules_notice_the_failing_sink_and_nothing_else(live: Live) -> None:
+    assert until(lambda: live.alerts() - TIMED_ALERTS == {"PspdUsageSinkBehind"}), live.alerts()
     assert {rule["health"] for group in live.ask("rules")["groups"] for rule in group["rules"]} == {"ok"}
+
+
+def test_the_rules_notice_a_master_key_that_cannot_be_read_again(live: Live) -> None:
+    key = live.data / "secrets/master-key"
+    hidden = key.rename(key.with_name("hidden"))
+    try:
+        assert until(lambda: "PspdSecretReloadFails" in live.alerts()), live.alerts()
+    finally:
+        hidden.rename(key)
+    assert until(lambda: "PspdSecretReloadFails" not in live.alerts())
 
 
 def test_promtool_objects_only_to_released_names_that_have_a_right_one(live: Live) -> None:
     for admin in live.admins:
         text = fetch(f"{admin}/metrics").decode()
-        checked = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True, text=True, timeout=60)
+        checked = subprocess.run(
+            ["promtool", "check", "metrics"], input=text, capture_output=True, text=True, timeout=60
+        )
         assert {line.split()[0] for line in checked.stderr.splitlines()} == RELEASED_NAMES.keys(), checked.stderr
         for name in RELEASED_NAMES.values():
             assert f"# TYPE {name} " in text

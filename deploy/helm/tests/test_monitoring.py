@@ -31,13 +31,17 @@ def test_without_a_service_monitor_the_rules_see_all_targets() -> None:
     assert kinds["PrometheusRule"]["metadata"]["labels"]["release"] == "p"
 
 
-def test_the_rules_see_the_cluster_that_the_service_monitor_labels() -> None:
-    kinds = {it["kind"]: it for it in objects({"prometheusRule": {"enabled": True}, "serviceMonitor": {"enabled": True}})}
+@pytest.mark.parametrize(("given", "cluster"), [("", "test/psp-edge"), ("7", "7")])
+def test_the_rules_see_the_cluster_that_the_service_monitor_labels(given: str, cluster: str) -> None:
+    values = {"prometheusRule": {"enabled": True}, "serviceMonitor": {"enabled": True, "cluster": given}}
+    kinds = {it["kind"]: it for it in objects(values)}
     relabelings = kinds["ServiceMonitor"]["spec"]["endpoints"][0]["relabelings"]
-    (cluster,) = (it["replacement"] for it in relabelings if it.get("targetLabel") == "psp_cluster")
-    expected = RULES.replace('psp_cluster=~".*"', f'psp_cluster="{cluster}"')
-    assert expected != RULES
-    assert kinds["PrometheusRule"]["spec"] == yaml.safe_load(expected)
+    assert {"action": "replace", "targetLabel": "psp_cluster", "replacement": cluster} in relabelings
+    expected = yaml.safe_load(RULES.replace('psp_cluster=~".*"', f'psp_cluster="{cluster}"'))
+    for rule in expected["groups"][0]["rules"]:
+        assert f'psp_cluster="{cluster}"' in rule["expr"]
+        rule["labels"]["namespace"] = "test"
+    assert kinds["PrometheusRule"]["spec"] == expected
 
 
 @pytest.mark.parametrize("labels", [None, {"boards": "yes"}])

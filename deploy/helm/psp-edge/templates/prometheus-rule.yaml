@@ -1,21 +1,16 @@
 {{- /* `helm upgrade --reuse-values` from an older chart lacks these values. */}}
 {{- $values := .Values.prometheusRule | default dict }}
 {{- if $values.enabled }}
-{{- /* The rules see only the cluster that the ServiceMonitor labels. Without one, the targets' labels are not known. */}}
-{{- $any := `psp_cluster=~".*"` }}
-{{- $matcher := $any }}
-{{- $monitor := include (print .Template.BasePath "/service-monitor.yaml") . | fromYaml }}
-{{- range dig "spec" "endpoints" list $monitor }}
-{{- range .relabelings }}
-{{- if eq (get . "targetLabel") "psp_cluster" }}
-{{- $matcher = printf "psp_cluster=%q" .replacement }}
-{{- end }}
-{{- end }}
-{{- end }}
 {{- $spec := .Files.Get "monitoring/alerts.yml" | fromYaml }}
+{{- /* The rules see only the cluster that the ServiceMonitor labels. Without one, the targets' labels are not known. */}}
+{{- if .Values.serviceMonitor.enabled }}
+{{- $matcher := printf "psp_cluster=%q" (include "psp-edge.monitoredCluster" .) }}
 {{- range $spec.groups }}
 {{- range .rules }}
-{{- $_ := set . "expr" (replace $any $matcher .expr) }}
+{{- $_ := set . "expr" (replace `psp_cluster=~".*"` $matcher .expr) }}
+{{- /* An AlertmanagerConfig gets only alerts with the label of its namespace, which sums drop. */}}
+{{- $_ := set .labels "namespace" $.Release.Namespace }}
+{{- end }}
 {{- end }}
 {{- end }}
 apiVersion: monitoring.coreos.com/v1

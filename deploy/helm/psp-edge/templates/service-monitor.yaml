@@ -1,3 +1,7 @@
+{{- /* The label psp_cluster of this release's targets. */}}
+{{- define "psp-edge.monitoredCluster" -}}
+{{ .Values.serviceMonitor.cluster | default (printf "%s/%s" .Release.Namespace (include "psp-edge.name" .)) }}
+{{- end }}
 {{- if .Values.serviceMonitor.enabled }}
 {{- if and .Values.networkPolicy.enabled (not .Values.networkPolicy.adminFrom) }}
 {{- fail "the network policy would keep Prometheus from the metrics: name its pods in networkPolicy.adminFrom" }}
@@ -18,6 +22,7 @@ spec:
       # The labels that deploy/prometheus/alerts.yml expects.
       relabelings:
         - {action: replace, targetLabel: job, replacement: pspd}
+        - {action: replace, targetLabel: psp_cluster, replacement: {{ include "psp-edge.monitoredCluster" . | quote }}}
         - {action: replace, targetLabel: region, replacement: {{ .Values.cluster.regionName | quote }}}
         # A pod keeps its name when its address changes.
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
