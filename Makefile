@@ -76,6 +76,8 @@ deb-test: ## Install, run, upgrade and remove a package under systemd in a conta
 	@deploy/debian/test .run/deb/test.deb
 
 image-test: ## Build the container image with buildah, and run three nodes from it as the chart would, as root (PSPD=path skips compiling in the image)
+	@.ci/setup image-test
+	@.ci/chart tools
 	@deploy/docker/test $(if $(PSPD),"$(PSPD)")
 
 fmt: ## Format the code
