@@ -73,7 +73,10 @@ impl HostAdmin {
         let is_unchecked = |keys: &KeyRing| !keys.may_wrap() && !keys.lacks_cluster_key();
         let waits = || {
             self.service.tenancy().copy_age().is_none()
-                || *self.agreement.lock() == Agreement::Unknown
+                || matches!(
+                    *self.agreement.lock(),
+                    Agreement::Unknown | Agreement::Disputed
+                )
         };
         self.since.elapsed() < KEY_AGE_GRACE && waits()
             || self.master_keys.as_ref().is_some_and(is_unchecked)
@@ -264,13 +267,14 @@ impl AdminApi for HostAdmin {
         }
         let (map, reports) = tokio::join!(self.host.current_map(), self.credentials());
         let map = map.map_or_else(|| Arc::clone(&self.host.map().borrow()), Arc::new);
+        let holders = removal::holders(&self.host.status(), &reports);
         // A removal that is under way was checked, or forced.
         let is_new = map
             .nodes
             .get(&node)
             .is_some_and(|record| record.phase != NodePhase::Leaving);
         let objection =
-            |map: &MetaState| removal::objection(map, node, &reports).filter(|_| is_new);
+            |map: &MetaState| removal::objection(map, node, &holders).filter(|_| is_new);
         if let Some(reason) = objection(&map) {
             return Err(AdminError::Refused(reason));
         }

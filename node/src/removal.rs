@@ -1,14 +1,36 @@
 //! Removals that the cluster would survive, but that an operator hardly means. They need `--force`.
 
+use std::collections::BTreeMap;
+
 use api::credentials::ClusterCredentials;
 use model::id::NodeId;
 use model::meta::{MetaState, NodePhase, NodeRole};
+use model::status::ClusterStatus;
 
-/// Why `node` should stay.
+/// Whether each node that answers has `ca.key`. One with a program before 0.10.0 does not say, and counts as if it had.
+pub(crate) fn holders(
+    status: &ClusterStatus,
+    reports: &ClusterCredentials,
+) -> BTreeMap<NodeId, bool> {
+    let older = status
+        .nodes
+        .iter()
+        .filter(|node| node.reachable && reports.missing.contains(&node.id));
+    let known = reports
+        .nodes
+        .iter()
+        .map(|report| (NodeId(report.node), report.admits.is_some()));
+    older
+        .map(|node| (NodeId(node.id), true))
+        .chain(known)
+        .collect()
+}
+
+/// Why `node` should stay. A silent node may be the last of the [`holders`] of `ca.key`.
 pub(crate) fn objection(
     map: &MetaState,
     node: NodeId,
-    reports: &ClusterCredentials,
+    holders: &BTreeMap<NodeId, bool>,
 ) -> Option<String> {
     let record = map
         .nodes
@@ -19,15 +41,8 @@ pub(crate) fn objection(
             **id != node && other.role == NodeRole::Store && other.phase != NodePhase::Leaving
         })
     };
-    // `None` for a node that is silent, or runs an older program.
-    let has_key = |id: &NodeId| {
-        let report = reports.nodes.iter().find(|report| report.node == id.0);
-        report.map(|report| report.admits.is_some())
-    };
-    let may_be_last_holder = match has_key(&node) {
-        Some(has) => has && staying().all(|(id, _)| has_key(id) != Some(true)),
-        None => staying().all(|(id, _)| has_key(id) == Some(false)),
-    };
+    let may_be_last_holder = holders.get(&node) != Some(&false)
+        && staying().all(|(id, _)| holders.get(id) != Some(&true));
     match staying()
         .filter(|(_, other)| other.region == record.region)
         .count()

@@ -28,7 +28,7 @@ pub struct ClusterCredentials {
     pub nodes: Vec<NodeCredentials>,
     /// Nodes without a report that a replacement waits for: they are silent, or run a program before 0.10.0.
     pub missing: Vec<u64>,
-    /// Silent nodes that it does not wait for: edges, lost nodes, and those of a lost region. They need the new files before
+    /// Silent nodes that it does not wait for: lost ones, and those of a lost region. They need the new files before
     /// they return.
     pub skipped: Vec<u64>,
 }

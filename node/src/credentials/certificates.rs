@@ -28,9 +28,19 @@ pub(super) struct Certificates {
 }
 
 impl Certificates {
-    /// Reads the files that the node has started with.
-    pub(super) fn read(config: &Config) -> Result<Self, Problem> {
-        let read = Self::load(config, hash_of(&config.secrets.identity))?;
+    /// What the host uses. The files may have changed while it opened its groups: the next check then takes them.
+    pub(super) fn at_start(
+        config: &Config,
+        identity: Identity,
+        host: &Host,
+    ) -> Result<Self, Problem> {
+        let mut read = Self::load(config, hash_of(&config.secrets.identity))?;
+        if read.identity.certificate_der() != identity.certificate_der()
+            || read.identity.trusted_fingerprints() != identity.trusted_fingerprints()
+        {
+            (read.identity, read.files) = (identity, blake3::hash(&[]));
+        }
+        host.set_authority(read.authority.clone());
         read.report_expiry();
         Ok(read)
     }

@@ -139,7 +139,7 @@ impl SecretRotation {
             Agreement::Outvoted
         } else if with > against + poll.silent {
             Agreement::Agreed
-        } else if against == with && poll.silent == 0 {
+        } else if against == with {
             Agreement::Disputed
         } else {
             Agreement::Unknown
@@ -297,7 +297,7 @@ mod tests {
         assert_eq!(compared(&own, &[&[1]], 1), Agreement::Agreed);
         assert_eq!(compared(&own, &[&[9], &[1, 2]], 0), Agreement::Agreed);
         assert_eq!(compared(&own, &[], 2), Agreement::Unknown);
-        assert_eq!(compared(&own, &[&[9]], 1), Agreement::Unknown);
+        assert_eq!(compared(&own, &[&[9]], 1), Agreement::Disputed);
         assert_eq!(compared(&own, &[&[8], &[9]], 0), Agreement::Disputed);
         assert_eq!(compared(&own, &[&[9], &[9]], 0), Agreement::Outvoted);
     }

@@ -31,6 +31,7 @@ use environment::secrets::{
 use model::time::Clock;
 use parking_lot::Mutex;
 use raft::host::Host;
+use raft::transport::ca::Identity;
 use secrecy::{ExposeSecret as _, SecretString};
 pub(crate) use survey::of_all;
 use tokio::time::{Instant, sleep};
@@ -39,7 +40,7 @@ use crate::metrics::SECRET_RELOAD_FAILED;
 
 /// How often the files are read.
 const READ_INTERVAL: Duration = Duration::from_secs(2);
-/// The same for a node that has just started, until it has compared its cluster secret.
+/// The same for a node that has just started, until its cluster secret is agreed.
 const FIRST_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The credentials in use.
@@ -48,7 +49,7 @@ pub(crate) struct Watcher {
     gateway: gateway::Credentials,
     clock: Arc<dyn Clock>,
     secrets: SecretRotation,
-    /// When the cluster secrets were last compared with those of other nodes.
+    /// When the cluster secret was last found to be that of most nodes.
     compared: Option<Instant>,
     agreement: Arc<Mutex<Agreement>>,
     operator_keys: Vec<SecretString>,
@@ -88,9 +89,16 @@ impl Watcher {
         Arc::clone(&self.agreement)
     }
 
-    /// The task `credentials` (`tasks.rs`).
-    pub(crate) fn run(mut self, host: Arc<Host>) -> Result<impl Future<Output = ()>, Problem> {
-        let (mut certificates, began) = (Certificates::read(&self.config)?, Instant::now());
+    /// The task `credentials` (`tasks.rs`). `identity` is the one that the host has started with.
+    pub(crate) fn run(
+        mut self,
+        host: Arc<Host>,
+        identity: Identity,
+    ) -> Result<impl Future<Output = ()>, Problem> {
+        let (mut certificates, began) = (
+            Certificates::at_start(&self.config, identity, &host)?,
+            Instant::now(),
+        );
         Ok(async move {
             loop {
                 self.publish(&host, &certificates);
@@ -177,9 +185,12 @@ impl Watcher {
             self.secrets.learn(&poll.reports);
             match self.secrets.compare(&poll) {
                 Agreement::Unknown => {}
-                known => (agreement, self.compared) = (known, Some(Instant::now())),
+                known => agreement = known,
             }
             *self.agreement.lock() = agreement;
+            if agreement == Agreement::Agreed {
+                self.compared = Some(Instant::now());
+            }
         }
         if self.secrets.has_newer() && survey::is_among_oldest(host) {
             followed = followed.and(self.secrets.switch(&of_all(host).await, self.clock.now()));

@@ -21,7 +21,7 @@ fn is_awaited(status: &ClusterStatus, node: &NodeStatus) -> bool {
     let mut regions = status.regions.iter();
     let has_lost_region =
         regions.any(|region| region.region == node.region && region.standing == "lost");
-    node.role != client::EDGE && !node.lost && !has_lost_region
+    !node.lost && !has_lost_region
 }
 
 /// The reports of all nodes, this one included.
@@ -30,7 +30,7 @@ pub(crate) async fn of_all(host: &Host) -> ClusterCredentials {
     let answers = host
         .credentials_of(status.nodes.iter().map(|node| NodeId(node.id)).collect())
         .await;
-    let mut all = ClusterCredentials::default();
+    let (mut all, lost_edges) = (ClusterCredentials::default(), host.lost_edges());
     for node in &status.nodes {
         let answer = answers.get(&NodeId(node.id));
         match answer.map(|json| serde_json::from_slice::<NodeCredentials>(json)) {
@@ -38,7 +38,9 @@ pub(crate) async fn of_all(host: &Host) -> ClusterCredentials {
                 node: node.id,
                 ..report
             }),
-            None if !is_awaited(&status, node) => all.skipped.push(node.id),
+            None if !is_awaited(&status, node) || lost_edges.contains(&NodeId(node.id)) => {
+                all.skipped.push(node.id);
+            }
             None | Some(Err(_)) => all.missing.push(node.id),
         }
     }
@@ -66,7 +68,10 @@ pub(super) fn is_among_oldest(host: &Host) -> bool {
 
 fn oldest(host: &Host) -> Vec<NodeId> {
     let status = host.status();
-    let nodes = status.nodes.iter().filter(|node| is_awaited(&status, node));
+    let nodes = status
+        .nodes
+        .iter()
+        .filter(|node| node.role != client::EDGE && is_awaited(&status, node));
     nodes
         .map(|node| NodeId(node.id))
         .take(OLDEST_NODES)

@@ -16,11 +16,12 @@ use environment::config::{Config, Member, OtherRegion};
 use environment::exit::{Exit, Problem, chain};
 
 /// Starts the groups. If the disk is damaged or refused, and the configuration allows it, the node is rebuilt first.
+/// Returns the identity in use too.
 pub(super) async fn start_or_rebuild(
     config: &Config,
     clock: Arc<dyn Clock>,
     service: &Arc<Service>,
-) -> Result<Host, Problem> {
+) -> Result<(Host, Identity), Problem> {
     let identity = match rebuild::pending(config)? {
         Some(old) => rebuild::rebuild(config, &old).await?,
         None => join::identity(config).await?,
@@ -44,7 +45,7 @@ async fn start_host(
     identity: Identity,
     clock: Arc<dyn Clock>,
     service: &Arc<Service>,
-) -> Result<Host, Problem> {
+) -> Result<(Host, Identity), Problem> {
     let seed = |member: &Member| {
         let address = NodeAddress {
             peer: member.peer.clone(),
@@ -73,7 +74,7 @@ async fn start_host(
         other_regions: config.cluster.regions.iter().map(other_region).collect(),
         translate: config.cluster.translate.clone(),
         address: join::own_address(config, identity.node()),
-        transport: transport::Config::new(config.listen.peer, identity),
+        transport: transport::Config::new(config.listen.peer, identity.clone()),
         authority: crate::credentials::authority(config)?,
         tuning: tuning(config),
     };
@@ -85,7 +86,7 @@ async fn start_host(
         }
     };
     let started = Host::start(host, clock, Box::new(attach)).await;
-    started.map_err(host_problem)
+    Ok((started.map_err(host_problem)?, identity))
 }
 
 fn tuning(config: &Config) -> Tuning {

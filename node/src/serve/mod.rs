@@ -31,7 +31,7 @@ use raft::error::Fatal;
 use raft::host::Host;
 use raft::log_time::ClusterClock;
 use secrecy::SecretBox;
-use service::{KeyRing, Service, ServiceConfig, TenantStore};
+use service::{Service, ServiceConfig, TenantStore};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::admin::Hooks;
@@ -107,11 +107,8 @@ impl Node {
         crate::backups::check(config)?;
         let traces = Exporter::from_config(config)?;
         let needs_master_key = join::needs_master_key(config);
-        let keys = if needs_master_key {
-            master_keys::key_ring(config)?
-        } else {
-            KeyRing::default()
-        };
+        let keys = needs_master_key.then(|| master_keys::key_ring(config));
+        let keys = keys.transpose()?.unwrap_or_default();
         let ring = keys.clone();
         let region = RegionId::new(config.cluster.region).expect("the configuration is validated");
         let time = Arc::<ClusterClock>::clone(&clock);
@@ -133,12 +130,8 @@ impl Node {
         )
         .await
         .map_err(gateway_problem)?;
-        let watcher = Watcher::new(
-            config,
-            gateway.credentials(),
-            Arc::<ClusterClock>::clone(&clock),
-        )?;
-        let agreement = watcher.agreement();
+        let time = Arc::<ClusterClock>::clone(&clock);
+        let watcher = Watcher::new(config, gateway.credentials(), time)?;
         let guard = AddressGuard::new(config.webhooks.clone());
         gateway.set_address_check(Arc::new(guard.clone()));
         if let Some(provider) = OidcProvider::from_config(config)? {
@@ -148,21 +141,19 @@ impl Node {
         let addresses = gateway.addresses();
         tracing::info!(http = %addresses.http, admin = %addresses.admin, "gateway listens");
 
-        let host = Arc::new(groups::start_or_rebuild(config, wall, &service).await?);
+        let (host, identity) = groups::start_or_rebuild(config, wall, &service).await?;
+        let host = Arc::new(host);
         serve_retained(config, &host).await?;
         host.sync_clock(&clock);
-        let backups = Arc::new(ScheduledBackups::new(
-            config,
-            host.node(),
-            Arc::clone(&service),
-            clock,
-        )?);
+        let backups = ScheduledBackups::new(config, host.node(), Arc::clone(&service), clock);
+        let backups = Arc::new(backups?);
 
         let mut tasks = Tasks::default();
         let scaling = crate::scale::run(config.clone(), Arc::clone(&host), registry.clone());
         tasks.start("scale", scaling);
         tasks.start("upkeep", tasks::upkeep(registry));
-        tasks.start("credentials", watcher.run(Arc::clone(&host))?);
+        let agreement = watcher.agreement();
+        tasks.start("credentials", watcher.run(Arc::clone(&host), identity)?);
         let own = Arc::clone(&host);
         tasks.start("cluster-id", cluster_id::watch(config.clone(), own));
         if needs_master_key {

@@ -93,8 +93,8 @@ impl Edge {
 
     /// Requests that an edge refuses must name a node that can answer them.
     async fn refuses(&self, cluster: &Cluster) {
-        let said = cluster.fails(&format!("node join-token --admin {}", self.admin()));
-        assert!(said.contains("ask a node"), "{said}");
+        // The command goes on to another node, so that the edge does not get the operator's key.
+        cluster.run(&format!("node join-token --admin {}", self.admin()));
         for (method, path) in [(Method::GET, "master-key"), (Method::DELETE, "nodes/1")] {
             let url = format!("{}/admin/v1/{path}", self.admin());
             let answer = self.http.request(method, url).send().await.unwrap();

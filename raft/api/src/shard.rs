@@ -207,6 +207,11 @@ pub trait Topology: Send + Sync + 'static {
     /// The nodes of all regions, including this one.
     fn nodes(&self) -> Vec<NodeId>;
 
+    /// The first nodes of all regions in this node's configuration. A new cluster's map gets them region by region.
+    fn founders(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
+
     /// The meta group, if its replica on this node is open.
     fn meta(&self) -> Option<Arc<dyn MetaGroup>>;
 

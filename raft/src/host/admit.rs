@@ -265,15 +265,21 @@ pub(crate) async fn admit(
     if let Some(reason) = program.incompatibility(inner.format.applied()) {
         return Err(refuse(reason));
     }
-    grant(inner, from, request, &program)
-        .await
-        .map_err(|error| {
-            tracing::warn!(%error, "a node was not admitted");
-            match error {
-                ClusterChangeError::Refused(reason) => refuse(reason),
-                other => refuse(other.to_string()),
-            }
-        })
+    let trusts_several = inner
+        .credentials
+        .authority()
+        .is_some_and(|own| own.trusted() != own.certificate());
+    if trusts_several && !program.reads(Format::SEVERAL_AUTHORITIES) {
+        let reason = "the certificate authority is being replaced, which needs pspd 0.10.0: upgrade the node";
+        return Err(refuse(reason.to_owned()));
+    }
+    grant(inner, from, request).await.map_err(|error| {
+        tracing::warn!(%error, "a node was not admitted");
+        match error {
+            ClusterChangeError::Refused(reason) => refuse(reason),
+            other => refuse(other.to_string()),
+        }
+    })
 }
 
 /// Refuses to rebuild a node that still answers, that was removed, or whose replacement has started. So a copy of its
@@ -335,22 +341,15 @@ async fn check_join(
     })
 }
 
-const OLDER_THAN_ROTATION: &str = "the cluster's certificate authority is being replaced, which needs pspd 0.10.0: upgrade the node";
-
 async fn grant(
     inner: &Arc<Inner>,
     from: Option<NodeId>,
     request: AdmissionRequest,
-    program: &Program,
 ) -> Result<Bytes, ClusterChangeError> {
     let authority = inner
         .credentials
         .authority()
         .ok_or(ClusterChangeError::NoAuthority)?;
-    let trusted = authority.trusted();
-    if trusted != authority.certificate() && !program.reads(Format::SEVERAL_AUTHORITIES) {
-        return Err(ClusterChangeError::Refused(OLDER_THAN_ROTATION.to_owned()));
-    }
     let rebuilt = from.filter(|node| request.replaces == Some(*node));
     // Nodes of version 0.1.0 use the request id as it is. While the cluster may have such nodes, another attempt of
     // this rebuild may reach one of them.
@@ -437,7 +436,7 @@ async fn grant(
     Ok(codec::encode(&Admission {
         node,
         certificate: Blob(certificate.into()),
-        authority: Blob(trusted.into()),
+        authority: Blob(authority.trusted().into()),
         meta,
     }))
 }

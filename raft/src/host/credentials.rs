@@ -8,9 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use model::id::NodeId;
+use model::meta::NodeRole;
 use parking_lot::Mutex;
 
-use super::Host;
+use super::{Host, silence};
 use crate::kinds;
 use crate::transport::ca::Authority;
 use crate::transport::{Call, CallError, RemoteError};
@@ -46,6 +47,15 @@ impl Host {
     /// Replaces the authority with which this node admits others.
     pub fn set_authority(&self, authority: Option<Arc<Authority>>) {
         *self.inner.credentials.authority.lock() = authority;
+    }
+
+    /// The edges that have been silent for as long as makes another node lost.
+    #[must_use]
+    pub fn lost_edges(&self) -> Vec<NodeId> {
+        let limit = self.inner.tuning.replace_after;
+        silence::silent_for(&self.inner, NodeRole::Edge, limit)
+            .into_iter()
+            .collect()
     }
 
     /// Sets what others get from [`Self::credentials_of`].

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use model::format::Format;
 use model::id::{GroupId, NodeId, RegionId};
 use model::meta::{MetaCommand, MetaOutcome};
 use model::service::GatewayInfo;
@@ -18,7 +19,7 @@ use tokio::time::Instant;
 use super::admit::ClusterChangeError;
 use super::config::HostHandle;
 use super::inner::{Inner, OpenReplicaKind};
-use super::{meta_change, relay};
+use super::{founding, meta_change, relay};
 use crate::group::{self, MetaReplica, ShardReplica};
 use crate::kinds;
 use crate::shard::{
@@ -147,6 +148,17 @@ impl Topology for WeakHost {
             return Vec::new();
         };
         host.map().nodes.keys().copied().collect()
+    }
+
+    fn founders(&self) -> Vec<NodeId> {
+        let Some(host) = self.host.upgrade() else {
+            return Vec::new();
+        };
+        let first = founding::regions(&host)
+            .into_iter()
+            .flat_map(|region| region.nodes);
+        let first = first.map(|(node, _)| node);
+        first.filter(|node| !host.is_removed(*node)).collect()
     }
 
     fn nodes_of(&self, region: RegionId) -> Vec<NodeId> {

@@ -1,8 +1,9 @@
 //! Lists and revokes join tokens. Both see every token that was made before, on whichever node.
 
 use futures::future::BoxFuture;
+use model::codec;
 use model::meta::{MetaCommand, MetaState};
-use model::state::{self, Key};
+use model::state::Key;
 use model::time::UnixMillis;
 use tokio::time::Instant;
 
@@ -50,7 +51,9 @@ impl Host {
             tokens
                 .filter(|(_, until)| *until > now)
                 .map(|(hash, until)| {
-                    let uses: Option<u32> = state::load(&view, &Key::TokenUses(hash)).ok()?;
+                    let uses = view.get(&Key::TokenUses(hash)).ok()?;
+                    let uses: Option<u32> =
+                        uses.map(|bytes| codec::decode(&bytes)).transpose().ok()?;
                     Some(ValidToken {
                         id: id_of(&hash),
                         until,

@@ -142,35 +142,7 @@ pub(crate) async fn key(context: &Context, command: KeyCommand) -> Result<(), Pr
             if output == Output::Json {
                 return pretty(&listed, None);
             }
-            let heads = [
-                "ID",
-                "NAME",
-                "ROLE",
-                "TAG",
-                "MEMBER",
-                "CREATED",
-                "EXPIRES",
-                "REVOKED",
-                "PREFIX",
-                "NO-DELETE",
-                "USED",
-            ];
-            let rows = typed::<Keys>(&listed)?.keys.into_iter().map(|key| {
-                cells![
-                    key.id,
-                    key.name,
-                    key.role,
-                    key.tag,
-                    key.member,
-                    key.created,
-                    key.expires,
-                    key.revoked,
-                    key.prefix,
-                    key.no_delete,
-                    key.last_used
-                ]
-            });
-            return table(heads, rows);
+            return print_keys(&listed);
         }
         KeyCommand::Make {
             tenant,
@@ -227,6 +199,38 @@ pub(crate) async fn key(context: &Context, command: KeyCommand) -> Result<(), Pr
         }
     };
     pretty(&answer, context.output())
+}
+
+fn print_keys(listed: &Value) -> Result<(), Problem> {
+    let heads = [
+        "ID",
+        "NAME",
+        "ROLE",
+        "TAG",
+        "MEMBER",
+        "CREATED",
+        "EXPIRES",
+        "REVOKED",
+        "PREFIX",
+        "NO-DELETE",
+        "USED",
+    ];
+    let rows = typed::<Keys>(listed)?.keys.into_iter().map(|key| {
+        cells![
+            key.id,
+            key.name,
+            key.role,
+            key.tag,
+            key.member,
+            key.created,
+            key.expires,
+            key.revoked,
+            key.prefix,
+            key.no_delete,
+            key.last_used
+        ]
+    });
+    table(heads, rows)
 }
 
 /// Replaces the key that encrypts the keys of a tenant's sessions, and waits until no older one remains.

@@ -82,7 +82,7 @@ async fn the_last_authority_and_the_second_of_three_nodes_leave_only_by_force() 
         until("ca.key is read", async || {
             (cluster.admin(node, "cluster").await?["may_admit"] == is_so).then_some(())
         })
-        .await
+        .await;
     };
     until_admits(0, false).await;
     until_admits(1, false).await;

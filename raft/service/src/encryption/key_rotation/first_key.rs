@@ -1,5 +1,7 @@
 //! Chooses the first master key of a cluster: the one that most nodes have. So one wrong file cannot win.
 
+use std::collections::BTreeSet;
+
 use futures::future::join_all;
 use model::meta::{MasterKeyId, MetaState, NodeRole};
 
@@ -13,7 +15,8 @@ impl KeyRotation {
         let Ok(links) = self.node.links() else {
             return false;
         };
-        let mut nodes = links.directory.nodes();
+        let mut nodes = BTreeSet::from_iter(links.directory.nodes());
+        nodes.extend(links.directory.founders());
         nodes.retain(|node| {
             map.nodes
                 .get(node)
@@ -32,9 +35,10 @@ impl KeyRotation {
                 .filter(|answer| **answer == Some(has))
                 .count()
         };
-        if count(0) > 0 && 2 * count(0) >= answers.len() && self.node.keys.note_outvoted() {
+        // A tie counts, also while nodes are silent: the operator must learn why the cluster does not start.
+        if count(0) > 0 && count(0) >= count(1) && self.node.keys.note_outvoted() {
             tracing::error!(
-                "half of the nodes or more have another master key than this one: give all of them the same file"
+                "as many nodes or more have another master key than this one: give all of them the same file"
             );
         }
         2 * count(1) > answers.len()
