@@ -47,7 +47,7 @@ pub(crate) struct Target {
     pub(crate) key: Option<String>,
     /// File with the operator's key. Without it, `PSP_OPERATOR_KEY`, the profile's key or the key of `pspd dev` is
     /// used.
-    #[arg(long, global = true, value_name = "FILE", help_heading = HEADING)]
+    #[arg(long, global = true, env = "PSP_OPERATOR_KEY_FILE", value_name = "FILE", help_heading = HEADING)]
     pub(crate) operator_key_file: Option<PathBuf>,
     /// The operator's key, only as a variable for the same reason.
     #[arg(
