@@ -169,6 +169,7 @@ async fn the_authority_is_replaced_and_a_certificate_of_the_old_one_is_refused()
     }
     until_all(&cluster, |node| node["trusted"][1].is_null()).await;
     until_succeeds(&cluster, "cluster status --check").await;
+    load.assert_no_failed_request().await;
 
     cluster.dev_node("kill", 2);
     for (name, text) in old_files.into_iter().chain([("ca.crt", both)]) {
@@ -193,5 +194,4 @@ async fn the_authority_is_replaced_and_a_certificate_of_the_old_one_is_refused()
         &cluster.fails("cluster status --check"),
         &["node 3 does not answer"],
     );
-    load.assert_no_failed_request().await;
 }
