@@ -164,6 +164,22 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/admin/v1/credentials": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get: operations["showCredentials"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/v1/hashes": {
         parameters: {
             query?: never;
@@ -187,10 +203,26 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        get?: never;
+        get: operations["listJoinTokens"];
         put?: never;
         post: operations["makeJoinToken"];
         delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/v1/join-tokens/{token}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        delete: operations["revokeJoinToken"];
         options?: never;
         head?: never;
         patch?: never;
@@ -1848,6 +1880,15 @@ export interface components {
             id: string;
             status: "closed";
         };
+        ClusterCredentials: {
+            missing: number[];
+            nodes: components["schemas"]["NodeCredentials"][];
+            skipped: number[];
+        };
+        ClusterSecret: {
+            ends?: number | null;
+            id: string;
+        };
         ClusterStatus: {
             cluster: string;
             format?: number;
@@ -2204,6 +2245,7 @@ export interface components {
         };
         InvoiceStatus: "open" | "closed";
         JoinToken: {
+            id?: string;
             token: string;
         };
         JoinTokenInput: {
@@ -2211,6 +2253,9 @@ export interface components {
             region?: number | null;
             role?: components["schemas"]["NodeRole"] | null;
             uses?: number | null;
+        };
+        JoinTokens: {
+            tokens: components["schemas"]["ListedJoinToken"][];
         };
         Keep: "current" | "conflict";
         Key: {
@@ -2284,6 +2329,11 @@ export interface components {
             offset: number;
             sessions: components["schemas"]["Summary"][];
             total: number;
+        };
+        ListedJoinToken: {
+            expires: string;
+            id: string;
+            uses: number;
         };
         Liveness: {
             live: boolean;
@@ -2389,6 +2439,15 @@ export interface components {
         NodeChanged: {
             id: number;
             status: string;
+        };
+        NodeCredentials: {
+            admits?: string | null;
+            issuer?: string;
+            node?: number;
+            operatorKeys?: string[];
+            problems?: string[];
+            secrets?: components["schemas"]["ClusterSecret"][];
+            trusted?: string[];
         };
         NodeRole: "store" | "edge";
         NodeStatus: {
@@ -3855,7 +3914,33 @@ export interface operations {
                 };
             };
             400: components["responses"]["NodeError"];
+            401: components["responses"]["E401"];
             403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["NodeError"];
+        };
+    };
+    showCredentials: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ClusterCredentials"];
+                };
+            };
+            400: components["responses"]["NodeError"];
             404: components["responses"]["E404"];
             405: components["responses"]["E405"];
             408: components["responses"]["E408"];
@@ -3888,6 +3973,31 @@ export interface operations {
             503: components["responses"]["NodeError"];
         };
     };
+    listJoinTokens: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["JoinTokens"];
+                };
+            };
+            400: components["responses"]["NodeError"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["NodeError"];
+        };
+    };
     makeJoinToken: {
         parameters: {
             query?: never;
@@ -3910,6 +4020,36 @@ export interface operations {
                 };
             };
             400: components["responses"]["NodeError"];
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["NodeError"];
+        };
+    };
+    revokeJoinToken: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                token: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ListedJoinToken"];
+                };
+            };
+            400: components["responses"]["NodeError"];
+            401: components["responses"]["E401"];
             403: components["responses"]["E403"];
             404: components["responses"]["E404"];
             405: components["responses"]["E405"];
@@ -3965,6 +4105,7 @@ export interface operations {
                 };
             };
             400: components["responses"]["NodeError"];
+            401: components["responses"]["E401"];
             403: components["responses"]["E403"];
             404: components["responses"]["E404"];
             405: components["responses"]["E405"];
@@ -3995,6 +4136,7 @@ export interface operations {
                 };
             };
             400: components["responses"]["NodeError"];
+            401: components["responses"]["E401"];
             403: components["responses"]["E403"];
             404: components["responses"]["E404"];
             405: components["responses"]["E405"];
@@ -4023,6 +4165,7 @@ export interface operations {
                 };
             };
             400: components["responses"]["NodeError"];
+            401: components["responses"]["E401"];
             403: components["responses"]["E403"];
             404: components["responses"]["E404"];
             405: components["responses"]["E405"];
@@ -4051,6 +4194,7 @@ export interface operations {
                 };
             };
             400: components["responses"]["NodeError"];
+            401: components["responses"]["E401"];
             403: components["responses"]["E403"];
             404: components["responses"]["E404"];
             405: components["responses"]["E405"];
@@ -4079,6 +4223,7 @@ export interface operations {
                 };
             };
             400: components["responses"]["NodeError"];
+            401: components["responses"]["E401"];
             403: components["responses"]["E403"];
             404: components["responses"]["E404"];
             405: components["responses"]["E405"];
@@ -4199,6 +4344,7 @@ export interface operations {
                 };
             };
             400: components["responses"]["NodeError"];
+            401: components["responses"]["E401"];
             403: components["responses"]["E403"];
             404: components["responses"]["E404"];
             405: components["responses"]["E405"];
@@ -4229,6 +4375,7 @@ export interface operations {
                 };
             };
             400: components["responses"]["NodeError"];
+            401: components["responses"]["E401"];
             403: components["responses"]["E403"];
             404: components["responses"]["E404"];
             405: components["responses"]["E405"];
@@ -4305,6 +4452,7 @@ export interface operations {
                 };
             };
             400: components["responses"]["NodeError"];
+            401: components["responses"]["E401"];
             403: components["responses"]["E403"];
             404: components["responses"]["E404"];
             405: components["responses"]["E405"];
@@ -5152,6 +5300,7 @@ export interface operations {
                 };
             };
             400: components["responses"]["NodeError"];
+            401: components["responses"]["E401"];
             403: components["responses"]["E403"];
             404: components["responses"]["E404"];
             405: components["responses"]["E405"];
