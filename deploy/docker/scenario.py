@@ -1,4 +1,4 @@
-"""Three nodes from the image, started as the chart would, keep a login: `scenario.py ROOT IMAGE-JSON FOLDER`.
+"""Nodes from the image, started as the chart would, keep a login: `scenario.py ROOT IMAGE-JSON FOLDER`.
 
 `test` runs this as the first process of new namespaces. So the nodes reach nothing else, and end with it.
 """
@@ -26,7 +26,7 @@ READY_SECONDS = 60
 
 def render() -> list[Json]:
     """The chart with its defaults, but without zones, which come from the API of Kubernetes."""
-    options = ["--kubeconfig=/dev/null", "--kube-version=1.27.0", f"--namespace={NAMESPACE}", "--set=zones.from=none"]
+    options = ["--kubeconfig=/dev/null", "--kube-version=1.30.0", f"--namespace={NAMESPACE}", "--set=zones.from=none"]
     return [found for found in yaml.safe_load_all(run("helm", "template", RELEASE, CHART, *options)) if found]
 
 
@@ -49,7 +49,7 @@ def make_secrets(image: Image, cluster: str) -> dict[str, dict[str, str]]:
 
 
 def create_pods(image: Image, folder: Path) -> list[Pod]:
-    """The first three pods, on one network and with their names in /etc/hosts."""
+    """The first three pods and one that joins, on one network and with their names in /etc/hosts."""
     objects = render()
     (nodes,) = (found for found in objects if found["kind"] == "StatefulSet")
     contents = {found["metadata"]["name"]: found.get("data", {}) for found in objects if found["kind"] == "ConfigMap"}
@@ -57,7 +57,7 @@ def create_pods(image: Image, folder: Path) -> list[Pod]:
     run("mount", "--mkdir", "-t", "tmpfs", "netns", "/run/netns")
     run("ip", "link", "add", BRIDGE, "up", "type", "bridge")
     run("ip", "address", "add", f"{NETWORK}.1/24", "dev", BRIDGE)
-    pods = [Pod(image, nodes, ordinal, folder) for ordinal in range(3)]
+    pods = [Pod(image, nodes, ordinal, folder) for ordinal in range(4)]
     for pod in pods:
         pod.create(contents)
     peers = f"{nodes['spec']['serviceName']}.{NAMESPACE}.svc.cluster.local"
@@ -80,13 +80,19 @@ def wait_until_ready(pod: Pod) -> None:
     raise TimeoutError(f"{pod.name} is not ready after {READY_SECONDS} s")
 
 
+def load(image: Image, pod: Pod) -> str:
+    """The cookies of the login, as this pod's node has them."""
+    return pspd(image, "session", "load", "shop", "--format=netscape", f"--endpoint=http://{pod.address}:7300")
+
+
 def play(image: Image, pods: list[Pod]) -> None:
-    """Saves at one node, and loads at another before and after its restart."""
-    first, _, last = pods
+    """Saves at one node, and loads at another before and after its restart, and at one that joins."""
+    *founders, joiner = pods
+    first, _, last = founders
     print("image-test: three nodes become ready, as the image's user and on a read-only root")
-    for pod in pods:
+    for pod in founders:
         pod.start()
-    for pod in pods:
+    for pod in founders:
         wait_until_ready(pod)
         assert ":".join(run("ps", "-o", "uid=,gid=", str(pod.pid())).split()) == image.config["User"]
         assert os.statvfs(f"/proc/{pod.pid()}/root").f_flag & os.ST_RDONLY
@@ -94,14 +100,18 @@ def play(image: Image, pods: list[Pod]) -> None:
     print("image-test: one node takes a save, and another has it")
     (image.root / "tmp/cookies.json").write_text(json.dumps([COOKIE]))
     pspd(image, "session", "save", "shop", "/tmp/cookies.json", f"--endpoint=http://{first.address}:7300")
-    load = ["session", "load", "shop", "--format=netscape", f"--endpoint=http://{last.address}:7300"]
-    assert COOKIE["value"] in pspd(image, *load)
+    assert COOKIE["value"] in load(image, last)
 
     print("image-test: a node stops within its grace period, and starts again from its volume")
     assert last.stop() == 0
     last.start()
     wait_until_ready(last)
-    assert COOKIE["value"] in pspd(image, *load)
+    assert COOKIE["value"] in load(image, last)
+
+    print("image-test: the chart's script finds the cluster with the image's tools, and a fourth node joins")
+    joiner.start()
+    wait_until_ready(joiner)
+    assert COOKIE["value"] in load(image, joiner)
 
 
 def main() -> None:
