@@ -30,11 +30,12 @@ tlsSecret: ""
 
 # The nodes that store sessions: a StatefulSet.
 nodes:
-  replicas: 3 # Not used with autoscaling.provider "kubernetes". Drain a node before you lower this.
+  replicas: 3 # The least number: a lower one stops no node. Not used with autoscaling.provider "kubernetes".
+  presentReplicas: 0 # Only without `lookup`, for a StatefulSet that the chart of 0.9.0 has made: the number that it has now.
   storage: # Kubernetes allows no change of these after the installation.
     size: 20Gi
     className: "" # Default: the cluster's default class.
-  resources:
+  resources: # Threads and the measured load follow the limit of processors, or else the request.
     requests: {cpu: "1", memory: 1Gi}
     limits: {memory: 2Gi}
   service:
@@ -113,6 +114,11 @@ stop:
   graceSeconds: 5
   closeSeconds: 10
 
+# Admission policies: no rollout stops a node while another is down, and no manifest lowers the number of nodes.
+# They need Kubernetes 1.30, and the right to create them.
+guards:
+  enabled: true
+
 disruptionBudget:
   enabled: true
 
@@ -120,12 +126,13 @@ disruptionBudget:
 networkPolicy:
   enabled: true
   clientsFrom: [] # Empty: any address.
-  adminFrom: [] # Besides the nodes. Every pod that reaches the admin port can add and remove nodes.
+  adminFrom: [] # Besides the nodes. The admin port shows metrics and the cluster's state without a key.
 
 # Needs the Prometheus operator, and Prometheus in networkPolicy.adminFrom.
 serviceMonitor:
   enabled: false
   interval: 10s
+  cluster: "" # The label psp_cluster of the targets. Default: NAMESPACE/NAME.
   labels: {}
 
 # The alerts, for the Prometheus operator. See docs/monitoring.md.

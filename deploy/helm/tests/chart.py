@@ -39,6 +39,7 @@ COMBINATIONS: dict[str, Json] = {
         "existingSecrets": {"masterKey": "m"},
         "nodes": {"resources": None, "config": {"secrets": {"master_key_command": ["/extra/fetch", "<key>"]}}},
         "zones": {"from": "none"},
+        "guards": {"enabled": False},
         "disruptionBudget": {"enabled": False},
         "networkPolicy": {"enabled": False},
         "serviceMonitor": {"enabled": True},
@@ -60,6 +61,7 @@ COMBINATIONS: dict[str, Json] = {
         "nodes": {
             **POD,
             "replicas": 5,
+            "presentReplicas": 7,
             "storage": {"size": "1Ti", "className": "fast"},
             "config": {
                 "worker_threads": 4,
@@ -92,7 +94,7 @@ COMBINATIONS: dict[str, Json] = {
         },
         "stop": {"noticeSeconds": 30, "drainSeconds": 4, "graceSeconds": 6, "closeSeconds": 20},
         "networkPolicy": {"clientsFrom": [{"ipBlock": {"cidr": "10.0.0.0/8"}}], "adminFrom": [PROMETHEUS]},
-        "serviceMonitor": {"enabled": True, "interval": "30s", "labels": {"release": "prometheus"}},
+        "serviceMonitor": {"enabled": True, "interval": "30s", "cluster": "west", "labels": {"release": "prometheus"}},
         "prometheusRule": {"enabled": True, "labels": {"release": "prometheus"}},
         "dashboards": {"enabled": True, "labels": {"boards": "yes"}},
         "podSecurityContext": {"runAsUser": 2000, "runAsGroup": 2000, "fsGroup": 2000},
@@ -100,9 +102,11 @@ COMBINATIONS: dict[str, Json] = {
 }
 
 
-def helm(arguments: list[str], values: Json, chart: Path = CHART) -> subprocess.CompletedProcess[str]:
+def helm(
+    arguments: list[str], values: Json, chart: Path = CHART, version: str = "1.30.0"
+) -> subprocess.CompletedProcess[str]:
     """Runs a command of helm that needs no cluster, and gives it none."""
-    command = ["helm", *arguments, str(chart), "--kubeconfig=/dev/null", "--kube-version=1.27.0", "--values=-"]
+    command = ["helm", *arguments, str(chart), "--kubeconfig=/dev/null", f"--kube-version={version}", "--values=-"]
     return subprocess.run(command, input=json.dumps(values), capture_output=True, text=True, timeout=60)
 
 
@@ -115,6 +119,6 @@ def render(combination: str) -> list[Json]:
 
 
 def one(combination: str, kind: str) -> Json:
-    """The only object of a kind."""
-    (found,) = (it for it in render(combination) if it["kind"] == kind)
+    """The only object of a kind, beside the dashboards."""
+    (found,) = (it for it in render(combination) if it["kind"] == kind and "-dashboard-" not in it["metadata"]["name"])
     return found

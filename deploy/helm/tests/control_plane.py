@@ -26,13 +26,13 @@ APPS = f"/apis/apps/v1/namespaces/{NAMESPACE}"
 # Not the one for nodes: it would evict all pods, because the stand-in for the kubelets sends no heartbeats.
 CONTROLLERS = (
     "statefulset,deployment,replicaset,job,cronjob,disruption,endpointslice,garbagecollector,serviceaccount,"
-    "root-ca-cert-publisher,persistentvolume-binder,pvc-protection"
+    "root-ca-cert-publisher,persistentvolume-binder,pvc-protection,validatingadmissionpolicy-status-controller"
 )
 
 
-def run(*command: str | Path) -> str:
-    """Runs a command to its end, and returns what it printed."""
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=600)
+def run(*command: str | Path, text: str = "") -> str:
+    """Runs a command with this input to its end, and returns what it printed."""
+    ended = subprocess.run(command, input=text, capture_output=True, text=True, timeout=600)
     if ended.returncode != 0:
         raise RuntimeError(f"{' '.join(map(str, command))}: {ended.stderr}")
     return ended.stdout
@@ -125,6 +125,7 @@ class ControlPlane:
             *alone,
             f"--controllers={CONTROLLERS}",
             f"--root-ca-file={authority}",
+            "--use-service-account-credentials",
             "--pvclaimbinder-sync-period=1s",
         )
         self.spawn("kube-scheduler", *client, *alone)
@@ -186,3 +187,9 @@ class ControlPlane:
         folders = [f"HELM_{it}_HOME={self.folder}/helm" for it in ("CACHE", "CONFIG", "DATA")]
         folders.append(f"KUBECACHEDIR={self.folder}/helm")
         return run("env", *folders, "helm", *server, f"--namespace={NAMESPACE}", *arguments)
+
+    def kubectl(self, *arguments: str, text: str = "") -> str:
+        """Runs kubectl against this control plane, and no other."""
+        server = [f"--kubeconfig={self.kubeconfig}", f"--server=https://{ADDRESS}:{PORT}"]
+        options = [f"--cache-dir={self.folder}/kubectl", f"--namespace={NAMESPACE}"]
+        return run("kubectl", *server, *options, *arguments, text=text)

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from control_plane import CORE, NAMESPACE, ApiError, ControlPlane, Json
-from sandbox import Sandbox, make_image, replace_file
+from sandbox import Sandbox, make_images, replace_file
 
 ZONES = ["a", "b", "c"]
 MACHINES_IN_ZONE = 2
@@ -72,21 +72,27 @@ class Probe:
 class Pod:
     """The life of one pod."""
 
-    def __init__(self, sandbox: Sandbox, incidents: list[str]) -> None:
+    def __init__(self, sandbox: Sandbox, incidents: list[str], held: set[str]) -> None:
         self.sandbox = sandbox
+        self.held = held
         self.incidents = incidents
         self.name: str = sandbox.pod["metadata"]["name"]
         self.uid: str = sandbox.pod["metadata"]["uid"]
         self.is_deleted = threading.Event()
         self.is_ready = False
+        self.has_started = False
 
-    def report(self, phase: str, is_ready: bool) -> None:
+    def report(self, phase: str, is_ready: bool, exit_code: int | None = None) -> None:
         """Tells the API server the pod's state."""
         self.is_ready = is_ready
         since = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         conditions = [{"type": "Ready", "status": str(is_ready), "lastTransitionTime": since}]
         address = self.sandbox.address
+        container = {key: self.sandbox.container[key] for key in ("name", "image")}
+        container["state"] = {"running": {}} if exit_code is None else {"terminated": {"exitCode": exit_code}}
+        container |= {"ready": is_ready, "started": self.has_started, "restartCount": 0, "imageID": ""}
         status = {"phase": phase, "podIP": address, "podIPs": [{"ip": address}], "conditions": conditions}
+        status["containerStatuses"] = [container]
         self.call("PATCH", "/status", {"metadata": {"uid": self.uid}, "status": status})
 
     def call(self, method: str, suffix: str, body: Json) -> None:
@@ -98,24 +104,34 @@ class Pod:
                 raise
 
     def live(self) -> None:
-        """Runs the container until it has succeeded or the pod is deleted."""
-        sandbox = self.sandbox
-        sandbox.create()
+        """Runs the container as soon as it can start, and confirms the pod's deletion."""
         while not self.is_deleted.is_set():
+            if self.name not in self.held and self.sandbox.can_start():
+                self.run()
+                break
+            self.is_deleted.wait(2 * TICK)
+        self.is_deleted.wait()
+        self.call("DELETE", "", {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}})
+
+    def run(self) -> None:
+        """Runs the container until its restart policy lets it rest, or the pod is deleted."""
+        sandbox = self.sandbox
+        policy = sandbox.pod["spec"]["restartPolicy"]
+        sandbox.create()
+        while True:
             sandbox.start()
             self.report("Running", False)
             self.watch()
-            code = sandbox.process.wait()
+            code, self.has_started = sandbox.process.wait(), False
             if code != 0:
                 self.incidents.append(f"{self.name} ended with {code}: see {sandbox.folder}/log")
-            if self.is_deleted.is_set() or (code == 0 and sandbox.pod["spec"]["restartPolicy"] != "Always"):
+            if self.is_deleted.is_set() or policy == "Never" or (code == 0 and policy == "OnFailure"):
                 break
             self.report("Running", False)
-            self.is_deleted.wait(RESTART_DELAY)
-        self.report("Succeeded", False)
+            if self.is_deleted.wait(RESTART_DELAY):
+                break
+        self.report("Failed" if code else "Succeeded", False, code)
         sandbox.destroy()
-        self.is_deleted.wait()
-        self.call("DELETE", "", {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}})
 
     def watch(self) -> None:
         """Probes the container until it ends, and stops it when the pod is deleted or a probe says so."""
@@ -128,7 +144,8 @@ class Pod:
             if kill_at is None:
                 is_alive = alive.verdict()
                 if is_alive and alive.kind == "startupProbe":
-                    alive = Probe(sandbox, "livenessProbe")
+                    alive, self.has_started = Probe(sandbox, "livenessProbe"), True
+                    self.report("Running", False)
                 if is_alive is False:
                     self.incidents.append(f"{self.name} failed its {alive.kind}")
                 if is_alive is False or self.is_deleted.is_set():
@@ -154,7 +171,7 @@ def is_planned(answer: str) -> bool:
 class Machines:
     """All machines of the cluster."""
 
-    def __init__(self, api: ControlPlane, folder: Path, pspd: Path) -> None:
+    def __init__(self, api: ControlPlane, folder: Path, programs: dict[str, Path]) -> None:
         self.api = api
         self.folder = folder
         self.pods: dict[str, Pod] = {}
@@ -163,7 +180,9 @@ class Machines:
         self.incidents: list[str] = []
         # The ready addresses of each service, as kube-proxy knows them.
         self.endpoints: dict[str, list[str]] = {}
-        make_image(folder, pspd)
+        # The names of pods that stay pending, as they do while their volume cannot be attached.
+        self.held: set[str] = set()
+        make_images(folder, programs)
 
     def start(self) -> None:
         """Registers the machines, and begins to run pods."""
@@ -176,6 +195,10 @@ class Machines:
                 status = {"capacity": room, "allocatable": room, "conditions": [{"type": "Ready", "status": "True"}]}
                 self.api.call("POST", "/api/v1/nodes", {"metadata": {"name": name, "labels": labels}, "status": status})
         self.background(self.follow)
+
+    def pod(self, name: str) -> Pod:
+        """The newest pod of this name."""
+        return [it for it in list(self.pods.values()) if it.name == name][-1]
 
     def background(self, work: Callable[[], None]) -> None:
         """Runs work in a thread. Its failure is an incident."""
@@ -205,7 +228,7 @@ class Machines:
         for pod in self.api.items(f"{CORE}/pods"):
             uid = pod["metadata"]["uid"]
             if uid not in self.pods and "nodeName" in pod["spec"]:
-                self.pods[uid] = Pod(Sandbox(self.api, pod, self.folder, len(self.pods)), self.incidents)
+                self.pods[uid] = Pod(Sandbox(self.api, pod, self.folder, len(self.pods)), self.incidents, self.held)
                 self.background(self.pods[uid].live)
             if "deletionTimestamp" not in pod["metadata"]:
                 wanted.add(uid)

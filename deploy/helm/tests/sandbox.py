@@ -1,6 +1,6 @@
 """Stands in for a container runtime: a pod's network, volumes and process.
 
-The image is this machine's /usr with the given pspd, and the variables of the Dockerfile. A container has its own
+An image is this machine's /usr with the pspd of its tag, and the variables of the Dockerfile. A container has its own
 network, mount and process namespaces, a read-only root, and the user of its pod. Resources are not limited.
 """
 
@@ -14,16 +14,17 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
-from control_plane import ADDRESS, BRIDGE, CORE, PORT, ControlPlane, Json, run
+from control_plane import ADDRESS, BRIDGE, CORE, PORT, ApiError, ControlPlane, Json, run
 
 DOCKERFILE = Path(__file__).parents[2] / "docker/Dockerfile"
 
 
-def make_image(folder: Path, pspd: Path) -> None:
-    """Makes the folders that all containers share: /etc, /usr/local/bin, and the names in DNS."""
-    for part in ("etc", "bin", "dns"):
+def make_images(folder: Path, programs: dict[str, Path]) -> None:
+    """Makes the folders that containers share: /etc, /usr/local/bin for each tag, and the names in DNS."""
+    for part in ("etc", "dns", *(f"bin/{tag}" for tag in programs)):
         (folder / part).mkdir(parents=True)
-    shutil.copy(pspd, folder / "bin/pspd")
+    for tag, program in programs.items():
+        shutil.copy(program, folder / "bin" / tag / "pspd")
     for name in ("ld.so.cache", "alternatives", "ssl/openssl.cnf", "ssl/certs"):
         if Path("/etc", name).exists():
             (folder / "etc" / name).parent.mkdir(exist_ok=True)
@@ -60,6 +61,13 @@ class Sandbox:
         self.container: Json = spec["containers"][0]
         self.security: Json = spec["securityContext"]
         self.volumes: dict[str, Path] = {}
+        self.programs = folder / "bin" / self.container["image"].split(":")[-1]
+        spec.setdefault("volumes", [])
+
+    def can_start(self) -> bool:
+        """Whether the image and all secrets exist."""
+        secrets = (it["secret"]["secretName"] for it in self.pod["spec"]["volumes"] if "secret" in it)
+        return self.programs.exists() and all(self.api.find(f"{CORE}/secrets/{name}") for name in secrets)
 
     def create(self) -> None:
         """Gives the pod its address and its volumes."""
@@ -110,12 +118,13 @@ class Sandbox:
         return {item["path"]: files[item["key"]] for item in source["items"]} if "items" in source else files
 
     def refresh(self) -> None:
-        """Brings secrets and config maps up to date."""
+        """Brings secrets and config maps up to date. The files of a deleted one stay."""
         for volume in self.pod["spec"]["volumes"]:
             if source := volume.get("secret") or volume.get("configMap"):
-                for file, content in self.files(volume).items():
-                    path = self.volumes[volume["name"]] / file
-                    replace_file(path, content, source["defaultMode"], self.security["fsGroup"])
+                with suppress(ApiError):
+                    for file, content in self.files(volume).items():
+                        path = self.volumes[volume["name"]] / file
+                        replace_file(path, content, source["defaultMode"], self.security["fsGroup"])
 
     def field(self, source: Json) -> str:
         """A value of the downward API."""
@@ -125,15 +134,20 @@ class Sandbox:
         part, name = path.split(".")
         return str(self.pod[part][name])
 
-    def start(self) -> None:
-        """Starts the container's command as the first process of its namespaces."""
+    def as_its_user(self) -> list[str]:
+        """The start of a command that runs as the container's user, with its variables."""
         variables = dict(re.findall(r"^ENV (\w+)=(.*)$", DOCKERFILE.read_text(), re.MULTILINE))
         variables |= {"PATH": "/usr/local/bin:/usr/bin"}
         variables |= {"KUBERNETES_SERVICE_HOST": ADDRESS, "KUBERNETES_SERVICE_PORT": str(PORT)}
-        for variable in self.container["env"]:
+        for variable in self.container.get("env", []):
             source = variable.get("valueFrom")
             variables[variable["name"]] = self.field(source) if source else variable.get("value", "")
+        user = [f"--reuid={self.security['runAsUser']}", f"--regid={self.security['runAsGroup']}"]
+        user += [f"--groups={self.security['fsGroup']}", "--no-new-privs", "--bounding-set=-all"]
+        return ["setpriv", *user, "env", "-i", *(f"{name}={value}" for name, value in variables.items())]
 
+    def start(self) -> None:
+        """Starts the container's command as the first process of its namespaces."""
         root = self.folder / "root"
         steps = [f"mount -t tmpfs -o mode=755 root {shlex.quote(str(root))}", f"cd {shlex.quote(str(root))}"]
 
@@ -145,29 +159,38 @@ class Sandbox:
         steps.append("ln -s usr/bin usr/sbin usr/lib usr/lib64 . && mkdir proc && mount -t proc proc proc")
         bind(Path("/usr"), "/usr", True)
         bind(Path("/dev"), "/dev", False)
-        bind(self.shared / "bin", "/usr/local/bin", True)
+        bind(self.programs, "/usr/local/bin", True)
         bind(self.shared / "dns", "/dns", True)
-        for mount in self.container["volumeMounts"]:
+        for mount in self.container.get("volumeMounts", []):
             bind(self.volumes[mount["name"]], mount["mountPath"], mount.get("readOnly", False))
         if self.container["securityContext"]["readOnlyRootFilesystem"]:
             steps.append("mount -o remount,ro,bind .")
         steps.append('exec chroot . "$@"')
-        user = [f"--reuid={self.security['runAsUser']}", f"--regid={self.security['runAsGroup']}"]
-        user += [f"--groups={self.security['fsGroup']}", "--no-new-privs", "--bounding-set=-all"]
         command = ["nsenter", f"--net=/run/netns/{self.network}", "unshare", "--mount", "--pid", "--kill-child"]
-        command += ["sh", "-ec", "\n".join(steps), "sh", "setpriv", *user, "env", "-i"]
-        command += [f"{name}={value}" for name, value in variables.items()]
+        command += ["sh", "-ec", "\n".join(steps), "sh", *self.as_its_user()]
         # Kubernetes reads `$$` in a command as one `$`.
         command += [part.replace("$$", "$") for part in self.container["command"]]
         with (self.folder / "log").open("a") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
-    def send(self, number: signal.Signals) -> None:
-        """Sends a signal to the container's first process."""
+    def first_process(self) -> int | None:
+        """The id of the container's first process, if it runs."""
         for status in Path("/proc").glob("[0-9]*/status"):
             with suppress(FileNotFoundError, ProcessLookupError):
                 if f"\nPPid:\t{self.process.pid}\n" in status.read_text():
-                    os.kill(int(status.parent.name), number)
+                    return int(status.parent.name)
+        return None
+
+    def send(self, number: signal.Signals) -> None:
+        """Sends a signal to the container's first process."""
+        with suppress(ProcessLookupError):
+            if process := self.first_process():
+                os.kill(process, number)
+
+    def execute(self, *command: str) -> str:
+        """Runs a command in the container, as `kubectl exec` does."""
+        enter = ["nsenter", f"--target={self.first_process()}", "--mount", "--net", "--pid", "--root", "--wd"]
+        return run(*enter, *self.as_its_user(), *command)
 
     def destroy(self) -> None:
         """Takes the address away. The log stays."""

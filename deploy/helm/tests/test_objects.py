@@ -44,8 +44,9 @@ def test_all_objects_fit_the_schemas_of_kubernetes(version: str) -> None:
     for text in {json.dumps(it) for combination in COMBINATIONS for it in render(combination)}:
         rendered = json.loads(text)
         assert len(rendered["metadata"]["name"]) <= (52 if rendered["kind"] in ("CronJob", "StatefulSet") else 63)
-        # Its schema belongs to the Prometheus operator.
-        if rendered["kind"] != "ServiceMonitor":
+        # These schemas belong to the Prometheus operator. 1.27 has no admission policies.
+        unknown = ("monitoring.coreos.com", "admissionregistration") if version == "1.27" else "monitoring.coreos.com"
+        if not rendered["apiVersion"].startswith(unknown):
             kubernetes_validate.validate(rendered, version, strict=True)
 
 
@@ -78,6 +79,43 @@ def test_a_request_for_processors_is_what_a_node_may_use() -> None:
     assert tomllib.loads(one("everything", "ConfigMap")["data"]["node.toml"])["scale"]["cores"] == 1.5
 
 
+@pytest.mark.parametrize(
+    ("resources", "threads"),
+    [
+        ({"requests": {"cpu": 8}}, 8),
+        ({"requests": {"cpu": "2500m"}}, 3),
+        ({"requests": {"cpu": 0.5}}, 2),
+        # The node reads a limit itself.
+        ({"requests": {"cpu": 1}, "limits": {"cpu": 8}}, None),
+    ],
+)
+def test_threads_follow_the_processors(resources: Json, threads: int | None) -> None:
+    values = {"nodes": {"resources": resources}, "edges": {"enabled": True, "resources": resources}}
+    rendered = helm(["template", "--show-only=templates/configmap.yaml", "psp-edge"], values)
+    files = yaml.safe_load(rendered.stdout)["data"]
+    assert [tomllib.loads(files[it]).get("worker_threads") for it in ("node.toml", "edge.toml")] == [threads] * 2
+
+
+def test_only_a_statefulset_of_the_old_chart_has_a_number_of_replicas() -> None:
+    for combination in COMBINATIONS:
+        spec = one(combination, "StatefulSet")["spec"]
+        is_old = combination == "everything"
+        assert spec.get("replicas") == (7 if is_old else None)
+        # The selector of 0.9.0, which is immutable.
+        assert ("app.kubernetes.io/name" in spec["selector"]["matchLabels"]) == is_old
+
+
+def test_a_kubernetes_without_admission_policies_needs_consent() -> None:
+    assert "guards.enabled=false" in helm(["template", "psp-edge"], {}, version="1.29.9").stderr
+    assert helm(["template", "psp-edge"], {"guards": {"enabled": False}}, version="1.27.0").returncode == 0
+
+
+def test_policies_that_are_left_do_not_match_a_release_without_guards() -> None:
+    nodes = one("bare", "StatefulSet")
+    for labels in (nodes["metadata"]["labels"], nodes["spec"]["template"]["metadata"]["labels"]):
+        assert labels["psp-edge/guard"] == "off"
+
+
 def test_only_nodes_get_the_settings_the_secret_and_the_claim_of_backups() -> None:
     files = one("everything", "ConfigMap")["data"]
     given = COMBINATIONS["everything"]["backup"]
@@ -91,15 +129,19 @@ def test_only_nodes_get_the_settings_the_secret_and_the_claim_of_backups() -> No
 
 
 @pytest.mark.parametrize("values", [{}, {"backup": {"to": "s3://bucket/psp"}}])
-def test_the_values_of_a_chart_without_backups_can_be_reused(tmp_path: Path, values: Json) -> None:
+def test_the_values_of_the_old_chart_can_be_reused(tmp_path: Path, values: Json) -> None:
     # `helm upgrade --reuse-values` replaces the chart's defaults with the values of the release.
     chart = shutil.copytree(CHART, tmp_path / "chart")
     defaults = yaml.safe_load((chart / "values.yaml").read_text())
-    del defaults["backup"]
+    for key in ("backup", "guards", "prometheusRule", "dashboards"):
+        del defaults[key]
+    del defaults["nodes"]["presentReplicas"], defaults["serviceMonitor"]["cluster"]
     (chart / "values.yaml").write_text(json.dumps(defaults))
-    rendered = helm(["template", "--show-only=templates/configmap.yaml", "psp-edge"], values, chart)
+    rendered = helm(["template", "psp-edge"], values, chart)
     assert rendered.returncode == 0, rendered.stderr
-    assert tomllib.loads(yaml.safe_load(rendered.stdout)["data"]["node.toml"]).get("backup") == values.get("backup")
+    kinds = {it["kind"]: it for it in yaml.load_all(rendered.stdout, yaml.CSafeLoader) if it}
+    assert tomllib.loads(kinds["ConfigMap"]["data"]["node.toml"]).get("backup") == values.get("backup")
+    assert "ValidatingAdmissionPolicy" in kinds
 
 
 @pytest.mark.parametrize(

@@ -91,12 +91,16 @@ class Pod:
         self.write("cluster", json.dumps({"cluster": cluster, "nodes": nodes}))
         self.write("readyz", json.dumps({"ready": True, "meta_stale": is_stale}))
 
+    def variables(self) -> dict[str, str]:
+        """What every container has, and what the stubs need."""
+        variables = {"KUBERNETES_SERVICE_HOST": "api.test", "KUBERNETES_SERVICE_PORT": "443"}
+        return variables | {"ROOT": str(self.root), "PSPD": PSPD, "PATH": f"{self.root}/bin:{os.environ['PATH']}"}
+
     def start(self, ordinal: int, address: str = "192.0.2.8") -> Json:
         """Runs the container's command, and returns the configuration that pspd has accepted."""
         fields = {"POD_IP": address, "POD_NAME": f"{self.name}-{ordinal}", "MACHINE": "machine", "POD_ZONE": "rack"}
         variables = {it["name"]: it.get("value") or fields[it["name"]] for it in self.container["env"]}
-        variables |= {"KUBERNETES_SERVICE_HOST": "api.test", "KUBERNETES_SERVICE_PORT": "443"}
-        variables |= {"ROOT": str(self.root), "PSPD": PSPD, "PATH": f"{self.root}/bin:{os.environ['PATH']}"}
+        variables |= self.variables()
         command = [*map(self.moved, self.container["command"]), "--check"]
         ended = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=30)
         assert ended.returncode == 0, ended.stderr
@@ -113,6 +117,7 @@ def test_a_first_pod_founds_the_cluster(tmp_path: Path, combination: str) -> Non
     pod = Pod(tmp_path, combination)
     config = pod.start(2)
     assert "node-3." in pod.certificate()
+    assert config["admin"]["require_key"]
     assert config["cluster"]["members"][2]["peer"] == config["advertise"]["peer"]
 
 
@@ -123,6 +128,8 @@ def test_an_edge_starts_anew_without_the_master_key(tmp_path: Path, combination:
     config = pod.start(0, "2001:db8::8")
     assert config["advertise"]["peer"] == "[2001:db8::8]:7500"
     assert config["listen"]["peer"] == "[::]:7500"
+    assert config["admin"]["require_key"]
+    assert "operator_key" not in config["secrets"]
     assert not former.exists()
 
 
@@ -171,11 +178,40 @@ def test_a_volume_is_kept_unless_its_node_is_surely_removed(tmp_path: Path, doub
 @pytest.mark.parametrize("days", [399, 401])
 def test_a_start_renews_a_certificate_in_its_last_400_days(tmp_path: Path, days: int) -> None:
     pod = Pod(tmp_path)
+    pod.was_node(17)
+    pod.start(0)
+    for file in ("node.crt", "node.key", "ca.crt"):
+        (pod.identity / file).unlink()
     pod.was_node(17, days)
     before = pod.certificate()
     pod.start(0)
     assert "node-17." in pod.certificate()
     assert (pod.certificate() != before) == (days < 400)
+
+
+def test_a_start_follows_each_step_of_a_new_authority(tmp_path: Path) -> None:
+    pod = Pod(tmp_path)
+    pod.start(0)
+    mounted, new = tmp_path / "etc/pspd/authority", tmp_path / "new"
+    pod.pspd("init-ca", f"--out={new}")
+    certificate, key = ((new / file).read_text() for file in ("ca.crt", "ca.key"))
+    both = certificate + (mounted / "ca.crt").read_text()
+    for file, text, trusted, is_new in [
+        ("ca.crt", both, 2, False),
+        ("ca.key", key, 2, True),
+        ("ca.crt", certificate, 1, True),
+    ]:
+        (mounted / file).write_text(text)
+        pod.start(0)
+        assert (pod.identity / "ca.crt").read_text().count("BEGIN") == trusted
+        verify = ["openssl", "verify", "-CAfile", str(new / "ca.crt"), str(pod.identity / "node.crt")]
+        assert (subprocess.run(verify, capture_output=True).returncode == 0) == is_new
+
+
+def test_the_program_of_the_former_image_gets_no_key_that_it_refuses(tmp_path: Path) -> None:
+    pod = Pod(tmp_path)
+    pod.write("bin/pspd", '#!/bin/sh\n[ "$1" != --version ] || exec echo pspd 0.9.0\nexec "$PSPD" "$@"\n').chmod(0o700)
+    assert "admin" not in pod.start(0)
 
 
 def test_a_node_keeps_its_zone_while_the_api_is_down(tmp_path: Path) -> None:

@@ -23,6 +23,14 @@ kubernetes() {
         --request "$method" "$@" "https://$(host_of "$KUBERNETES_SERVICE_HOST"):$KUBERNETES_SERVICE_PORT$path"
 }
 
+# The claims of the StatefulSet that NODES names, as a JSON array of {ordinal, created}.
+node_claims() {
+    listed=$(kubernetes GET "/api/v1/namespaces/$(cat $account/namespace)/persistentvolumeclaims" --fail) || return
+    printf %s "$listed" |
+        jq --arg pattern "^data-$NODES-(?<ordinal>[0-9]+)\$" '[.items[].metadata | select(.deletionTimestamp == null) |
+            {ordinal: (.name | capture($pattern).ordinal | tonumber), created: (.creationTimestamp | fromdate)}]'
+}
+
 # admin HOST PATH [CURL-ARGUMENT...]: calls the admin listener of a node.
 admin() {
     url=http://$1:7400$2
@@ -55,7 +63,11 @@ configure() { printf '%s = %s\n' "$1" "$2" >>$config; }
 
 # begin_config FILE HOST: starts the configuration from the chart's file. Other nodes reach this one at the host.
 begin_config() {
-    cat "$1" >$config
+    # A pod of the former image reads this file too if it restarts during an upgrade. Up to 0.9, pspd refuses the key.
+    case $(pspd --version) in
+        'pspd 0.'?.*) grep -v '^admin\.require_key ' "$1" >$config ;;
+        *) cat "$1" >$config ;;
+    esac
     case $POD_IP in *:*) any='[::]' ;; *) any=0.0.0.0 ;; esac
     configure listen.http "\"$any:7300\""
     configure listen.admin "\"$any:7400\""

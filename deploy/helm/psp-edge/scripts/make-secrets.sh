@@ -1,5 +1,17 @@
 # shellcheck shell=sh disable=SC2154 # follows common.sh in one text
 # Creates the secrets whose names are set. The job may only create: it can neither read nor replace one that exists.
+# For a cluster that exists, it creates none, and fails if one is missing: the data cannot be read with a new master key.
+
+namespace=/api/v1/namespaces/$(cat "$account/namespace")
+
+# A cluster exists if a node may have written to a volume. `kubectl apply` creates the claims before this job runs, so a
+# claim does not count while the pod that was created with it still waits for its first start.
+claims=$(node_claims)
+pods=$(kubernetes GET "$namespace/pods?fieldSelector=status.phase%3DPending" --fail)
+used=$(printf %s "$pods" | jq -r --argjson claims "$claims" --arg nodes "$NODES" '
+    (.items | map(.metadata | {(.name): (.creationTimestamp | fromdate)}) | add) as $pending |
+    [$claims[] | "\($nodes)-\(.ordinal)" as $pod | select(($pending[$pod] // infinite) - .created | fabs > 5) |
+        "data-\($pod)"] | join(", ")')
 
 # create NAME FOLDER: a secret with the files of the folder.
 create() {
@@ -7,10 +19,17 @@ create() {
         jq -n --arg key "${file##*/}" --rawfile value "$file" '{($key): $value}'
     done | jq -s --arg name "$1" --argjson labels "$LABELS" \
         '{apiVersion: "v1", kind: "Secret", metadata: {name: $name, labels: $labels}, stringData: add}' >/run/pspd/secret
-    code=$(kubernetes POST "/api/v1/namespaces/$(cat "$account/namespace")/secrets" --output /dev/null \
+    code=$(kubernetes POST "$namespace/secrets${used:+?dryRun=All}" --output /dev/null \
         --header 'Content-Type: application/json' --data-binary @/run/pspd/secret --write-out '%{http_code}')
     case $code in
-        201) say "the secret $1 is created" ;;
+        201)
+            if [ -n "$used" ]; then
+                say "the secret $1 is missing, but a cluster exists on $used: restore the secret from your copy." \
+                    "To begin a new, empty cluster instead, uninstall and delete these claims"
+                exit 78
+            fi
+            say "the secret $1 is created"
+            ;;
         409) say "the secret $1 exists and is kept" ;;
         *) fail "cannot create the secret $1: the API of Kubernetes answered $code" ;;
     esac

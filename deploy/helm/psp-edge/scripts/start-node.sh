@@ -27,8 +27,12 @@ own_id() {
     echo "${subject%%.*}"
 }
 
-# issue ID: the certificate is written last, so that the next start repeats an interrupted call.
+authority_hash() { cat $authority/ca.crt $authority/ca.key | sha256sum; }
+
+# issue ID: the certificate and the authority's hash are written last, so that the next start repeats an interrupted call.
 issue() {
+    issued_by=$(authority_hash)
+    rm -f $identity/issued-by
     rm -rf /run/pspd/issued
     pspd node issue --cluster "$CLUSTER_NAME" --ca $authority --id "$1" --out /run/pspd/issued >/dev/null
     for file in ca.crt node.key node.crt; do
@@ -37,6 +41,7 @@ issue() {
         mv $identity/$file.new $identity/$file
         sync $identity
     done
+    echo "$issued_by" >$identity/issued-by
     rm -rf /run/pspd/issued
 }
 
@@ -61,7 +66,7 @@ enter() {
             return
         fi
         if [ -n "$is_current" ] && pspd node join-token --admin "http://$member:7400" --role store --minutes 5 \
-            --timeout 10 >/run/pspd/join-token; then
+            --operator-key-file /etc/pspd/keys/operator-key --timeout 10 >/run/pspd/join-token; then
             # shellcheck disable=SC2016 # a variable of jq
             former=$(from_status --arg peer "$name:7500" '[.nodes[] | select(.peer == $peer) | .id] | max // empty')
             [ -z "$former" ] || configure cluster.join.replaces "$former"
@@ -104,8 +109,9 @@ ln -sf $authority/ca.key $identity/ca.key
 
 if [ ! -e $identity/node.crt ]; then
     enter
-elif [ ! -e $identity/ca.crt ] || ! openssl x509 -in $identity/node.crt -noout -checkend $renew_seconds >/dev/null; then
-    # A join writes ca.crt last. If it broke off before, its token may be gone.
+elif [ "$(cat $identity/issued-by 2>/dev/null)" != "$(authority_hash)" ] ||
+    ! openssl x509 -in $identity/node.crt -noout -checkend $renew_seconds >/dev/null; then
+    # The authority's secret has changed, or the certificate is from a join. That may have broken off before ca.crt.
     say "the certificate of node $(own_id) is renewed"
     issue "$(own_id)"
 fi

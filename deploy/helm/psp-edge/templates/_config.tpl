@@ -39,7 +39,16 @@
 {{- range list "notice" "drain" "grace" "close" -}}
 {{- $_ := set $stop . (printf "%ds" (int (get $values.stop (printf "%sSeconds" .)))) -}}
 {{- end -}}
-{{- $table := dict "data" "/var/lib/pspd/data" "advertise" (dict "http" (include "psp-edge.url" .)) "cluster" $cluster "secrets" $secrets "stop" $stop -}}
+{{- $table := dict "data" "/var/lib/pspd/data" "advertise" (dict "http" (include "psp-edge.url" .)) "admin" (dict "require_key" true) "cluster" $cluster "secrets" $secrets "stop" $stop -}}
+
+{{- /* A node follows its limit of processors. Without one, it would take the whole machine for its own. */ -}}
+{{- $resources := $own.resources | default dict -}}
+{{- $request := dig "requests" "cpu" "" $resources | toString -}}
+{{- $cores := 0 -}}
+{{- if and $request (not (dig "limits" "cpu" "" $resources)) -}}
+{{- $cores = divf (trimSuffix "m" $request) (ternary 1000 1 (hasSuffix "m" $request)) -}}
+{{- $_ := set $table "worker_threads" (max 2 (ceil $cores)) -}}
+{{- end -}}
 
 {{- if eq .component "edge" -}}
 {{- $_ := set $cluster "role" "edge" -}}
@@ -77,11 +86,8 @@
 {{- fail (printf "autoscaling.minNodes is %v, above maxNodes, which is %v" $auto.minNodes $auto.maxNodes) -}}
 {{- end -}}
 {{- $scale := dict "provider" $auto.provider "min_nodes" $auto.minNodes "max_nodes" $auto.maxNodes -}}
-{{- /* Without a limit, a node would take the whole machine for its own. Its request is what it can count on. */ -}}
-{{- $resources := $own.resources | default dict -}}
-{{- $request := dig "requests" "cpu" "" $resources | toString -}}
-{{- if and $request (not (dig "limits" "cpu" "" $resources)) -}}
-{{- $_ = set $scale "cores" (divf (trimSuffix "m" $request) (ternary 1000 1 (hasSuffix "m" $request))) -}}
+{{- with $cores -}}
+{{- $_ = set $scale "cores" . -}}
 {{- end -}}
 {{- if and $values.edges.enabled (gt (int $auto.maxEdges) 0) -}}
 {{- if gt (int $auto.minEdges) (int $auto.maxEdges) -}}

@@ -39,13 +39,13 @@ resources:
   limits: {memory: 128Mi}
 {{- end }}
 
-{{/*
-The number of replicas of a workload that the autoscaler sets: what it has now, so that an upgrade changes nothing.
-Takes root, kind, name, and the number for a new one.
-*/}}
-{{- define "psp-edge.scaledReplicas" -}}
-{{- $present := lookup "apps/v1" .kind .root.Release.Namespace .name -}}
-{{- dig "spec" "replicas" .initial $present | int -}}
+{{/* The command of a job that does not depend on the ConfigMap. Takes root, and the name of a script. */}}
+{{- define "psp-edge.inlineScript" -}}
+command:
+  - sh
+  - -c
+  - |
+    {{- print (.root.Files.Get "scripts/common.sh") (.root.Files.Get (printf "scripts/%s" .script)) | trim | nindent 4 }}
 {{- end }}
 
 {{/* The pod of a node or an edge. Takes root and component. */}}
@@ -60,6 +60,9 @@ Takes root, kind, name, and the number for a new one.
 {{- $scripts := print ($root.Files.Get "scripts/common.sh") ($root.Files.Get (printf "scripts/start-%s.sh" .component)) -}}
 metadata:
   labels: {{- toYaml (merge (include "psp-edge.selector" . | fromYaml) ($own.podLabels | default dict)) | nindent 4 }}
+    {{- if and $isNode (not (include "psp-edge.isGuarded" $root)) }}
+    psp-edge/guard: "off"
+    {{- end }}
   annotations:
     checksum/config: {{ print (include "psp-edge.config" .) $scripts | sha256sum | quote }}
     {{- with $own.podAnnotations }}
@@ -101,6 +104,7 @@ spec:
         # For `kubectl exec POD -- pspd ...`.
         - {name: PSP_ADMIN, value: "http://localhost:7400"}
         {{- if $isNode }}
+        - {name: PSP_OPERATOR_KEY_FILE, value: /etc/pspd/keys/operator-key}
         - name: POD_NAME
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - {name: PEERS, value: {{ include "psp-edge.peers" $root | quote }}}
@@ -227,7 +231,13 @@ template:
         volumeMounts:
           - {name: run, mountPath: /run/pspd}
           - {name: chart, mountPath: /etc/pspd/chart, readOnly: true}
+          - {name: keys, mountPath: /etc/pspd/keys, readOnly: true}
     volumes:
+      - name: keys
+        secret:
+          secretName: {{ include "psp-edge.keysSecret" . | quote }}
+          defaultMode: 288
+          items: [{key: operator-key, path: operator-key}]
       - name: run
         emptyDir: {medium: Memory, sizeLimit: 4Mi}
       - name: chart

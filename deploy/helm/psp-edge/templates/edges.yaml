@@ -5,7 +5,8 @@ kind: Deployment
 metadata: {{- include "psp-edge.metadata" $edge | nindent 2 }}
 spec:
   {{- if include "psp-edge.scalesEdges" . }}
-  replicas: {{ include "psp-edge.scaledReplicas" (dict "root" . "kind" "Deployment" "name" (include "psp-edge.service" $edge) "initial" .Values.autoscaling.minEdges) }}
+  {{- $live := lookup "apps/v1" "Deployment" .Release.Namespace (include "psp-edge.service" $edge) }}
+  replicas: {{ dig "spec" "replicas" .Values.autoscaling.minEdges $live | int }}
   {{- else }}
   replicas: {{ int .Values.edges.replicas }}
   {{- end }}

@@ -16,7 +16,7 @@ spec:
       from:
         - podSelector:
             matchLabels: {{- include "psp-edge.selector" (dict "root" .) | nindent 14 }}
-    # Not from edges: there a stolen edge could make join tokens and remove nodes.
+    # Not from edges, which need nothing there.
     - ports: [{port: 7400, protocol: TCP}]
       from:
         {{- range list "node" "edge-token" }}
