@@ -208,14 +208,21 @@ impl Admin {
 
     /// Answers a request. A change is completed and audited even if the client disconnects.
     async fn carry_out(self, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
-        let answered = if is_read(request.method()) {
+        let (app, method) = (Arc::clone(&self.app), request.method().clone());
+        let answered = if is_read(&method) {
             self.answer(request).await
         } else {
             let tasks = self.tasks.clone();
             let answered = tasks.spawn(self.answer(request)).await;
             answered.unwrap_or_else(|_panic| Err(Code::Internal.into()))
         };
-        Ok(answered.unwrap_or_else(|error| error.render(&hex::encode(rand::random::<[u8; 16]>()))))
+        Ok(answered.unwrap_or_else(|error| {
+            let (id, code) = (hex::encode(rand::random::<[u8; 16]>()), error.code().word());
+            if app.refusals.may_log() {
+                tracing::info!(request = %id, %method, code, "administrative request refused");
+            }
+            error.render(&id)
+        }))
     }
 
     /// Checks a request's key or cookie, and its origin.
@@ -235,10 +242,8 @@ impl Admin {
         } else if is_change && headers.contains_key(header::ORIGIN) {
             let why = "The admin listener takes no changes from web pages: send no Origin header";
             return Err(ApiError::new(Code::Forbidden, why));
-        } else if is_protected && !keys.is_in(headers) {
-            return Err(unauthorized());
-        } else if is_change && self.changes_need_key && !keys.is_in(headers) {
-            let why = "This node takes changes only with the operator's key (admin.require_key): use --operator-key-file or PSP_OPERATOR_KEY";
+        } else if (is_protected || is_change && self.changes_need_key) && !keys.is_in(headers) {
+            let why = "This request needs the operator's key, and has none that this node accepts. If the key was replaced, give the new one: --operator-key-file or PSP_OPERATOR_KEY";
             return Err(unauthorized_because(why));
         }
         Ok(())

@@ -12,6 +12,7 @@ use environment::exit::{Exit, OrProblem as _, Problem, chain};
 use model::time::UnixMillis;
 use raft::host::Host;
 use raft::transport::ca::{self, Authority, Identity};
+use raft::transport::check_identity;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
@@ -79,6 +80,7 @@ impl Certificates {
 
     /// Uses `new` from now on, if this node and all others would still accept each other.
     pub(super) async fn replace(&mut self, new: Self, host: &Host) -> Result<(), String> {
+        check_identity(&new.identity).map_err(|error| chain(&error))?;
         let (before, after) = (self.report(), new.report());
         let trusts_less = before
             .trusted

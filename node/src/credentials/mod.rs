@@ -53,6 +53,8 @@ pub(crate) struct Watcher {
     compared: Option<Instant>,
     agreement: Arc<Mutex<Agreement>>,
     operator_keys: Vec<SecretString>,
+    /// The hashes of the operator's keys of each other node that was last asked, if it has any.
+    others_operator_keys: Vec<Vec<String>>,
     /// By the key in `[secrets]`.
     problems: BTreeMap<&'static str, String>,
 }
@@ -80,6 +82,7 @@ impl Watcher {
             compared: None,
             agreement: Arc::default(),
             operator_keys,
+            others_operator_keys: Vec::new(),
             problems: BTreeMap::new(),
         })
     }
@@ -152,7 +155,25 @@ impl Watcher {
         }
         self.gateway.set_operator_keys(&keys);
         self.operator_keys = keys;
+        let (own, others) = (self.operator_key_names(), &self.others_operator_keys);
+        let sharing = others
+            .iter()
+            .filter(|keys| keys.iter().any(|key| own.contains(key)));
+        // With another cluster secret, the hashes differ in any case.
+        let is_comparable = !own.is_empty() && *self.agreement.lock() == Agreement::Agreed;
+        if is_comparable && 2 * sharing.count() < others.len() {
+            return Err(
+                "most other nodes have another operator's key: give all nodes the same file"
+                    .to_owned(),
+            );
+        }
         Ok(())
+    }
+
+    fn operator_key_names(&self) -> Vec<String> {
+        let keys = self.operator_keys.iter().map(SecretString::expose_secret);
+        keys.map(|key| self.secrets.name_operator_key(key))
+            .collect()
     }
 
     async fn reload_certificates(
@@ -178,6 +199,7 @@ impl Watcher {
         let mut followed = keys.and_then(|keys| self.secrets.replace_file(keys, agreement));
         let is_due = agreement != Agreement::Agreed
             || self.secrets.has_newer()
+            || self.problems.contains_key("operator_key")
             || self
                 .compared
                 .is_none_or(|at| at.elapsed() >= RELOAD_INTERVAL);
@@ -188,6 +210,8 @@ impl Watcher {
                 known => agreement = known,
             }
             *self.agreement.lock() = agreement;
+            let keys = poll.reports.into_iter().map(|report| report.operator_keys);
+            self.others_operator_keys = keys.filter(|keys| !keys.is_empty()).collect();
             if agreement == Agreement::Agreed {
                 self.compared = Some(Instant::now());
             }
@@ -211,7 +235,7 @@ impl Watcher {
         let before = self.problems.remove(secret);
         if let Err(reason) = outcome {
             if before.as_ref() != Some(&reason) {
-                tracing::warn!(secret, reason, "the node cannot use a secret's file yet");
+                tracing::warn!(secret, reason, "a secret's file needs attention");
             }
             self.problems.insert(secret, reason);
         }
@@ -220,11 +244,7 @@ impl Watcher {
     fn publish(&self, host: &Host, certificates: &Certificates) {
         let report = NodeCredentials {
             secrets: self.secrets.listed(),
-            operator_keys: self
-                .operator_keys
-                .iter()
-                .map(|key| self.secrets.name_operator_key(key.expose_secret()))
-                .collect(),
+            operator_keys: self.operator_key_names(),
             problems: self
                 .problems
                 .iter()

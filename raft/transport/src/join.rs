@@ -105,7 +105,13 @@ async fn exchange(
     address: SocketAddr,
     request: impl Fn(Protocol) -> Bytes,
 ) -> Result<Bytes, JoinError> {
-    let unreachable = |error: &dyn std::error::Error| JoinError::Unreachable(error.to_string());
+    let unreachable = |error: &dyn std::error::Error| {
+        let mut reason = error.to_string();
+        if reason.contains("UnknownIssuer") {
+            reason.push_str("; if the cluster has replaced its authority, make a new join token");
+        }
+        JoinError::Unreachable(reason)
+    };
     let connecting = endpoint
         .connect_with(config, address, SERVER_NAME)
         .map_err(|error| unreachable(&error))?;

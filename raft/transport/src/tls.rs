@@ -107,7 +107,7 @@ pub fn check(identity: &Identity) -> Result<(), TlsError> {
         .map_err(failed("the verifier of client certificates cannot be made"))?
         .verify_client_cert(identity.certificate(), &[], UnixTime::now())
         .map(drop)
-        .map_err(failed("other nodes would refuse the certificate"))
+        .map_err(failed("other nodes would refuse the certificate: node.crt must be valid now, and ca.crt must have the authority that has signed it"))
 }
 
 fn roots(identity: &Identity) -> Result<RootCertStore, TlsError> {

@@ -16,12 +16,14 @@ use super::Context;
 use super::membership::TOKENS;
 use super::output::{self, Output, cells};
 
+/// The route of the nodes' reports.
+pub(super) const PATH: &str = "/admin/v1/credentials";
 /// The position of this column.
 const OPERATOR_KEYS: usize = 5;
 
 /// Prints what each node uses. Fails while the nodes differ, so that a script can wait for a step of a replacement.
 pub(super) async fn show(context: &Context) -> Result<(), Problem> {
-    let answer = ask(context.admin()?, Method::GET, "/admin/v1/credentials").await?;
+    let answer = ask(context.admin()?, Method::GET, PATH).await?;
     let all: ClusterCredentials = typed(&answer)?;
     if context.output() == Some(Output::Json) {
         output::pretty(&answer, None)?;
@@ -72,18 +74,25 @@ fn row(node: &NodeCredentials) -> [String; 6] {
     ]
 }
 
+/// What the nodes say of their own files.
+pub(super) fn problems(all: &ClusterCredentials) -> Vec<String> {
+    let of_node = |node: &NodeCredentials| -> Vec<String> {
+        let problems = node.problems.iter();
+        problems
+            .map(|problem| format!("node {}: {}", node.node, printable(problem)))
+            .collect()
+    };
+    all.nodes.iter().flat_map(of_node).collect()
+}
+
 fn faults(all: &ClusterCredentials) -> Vec<String> {
     let mut faults: Vec<String> = all
         .missing
         .iter()
         .map(|node| format!("node {node} does not answer, or runs an older version"))
         .collect();
+    faults.extend(problems(all));
     for node in &all.nodes {
-        faults.extend(
-            node.problems
-                .iter()
-                .map(|problem| format!("node {}: {problem}", node.node)),
-        );
         if node
             .admits
             .as_ref()

@@ -1,9 +1,12 @@
-//! `pspd cluster status --check`: fails unless every node is ready, and every group is led and has its replicas.
+//! `pspd cluster status --check`: fails unless every node is ready and has the right secrets, and every group is led and
+//! has its replicas.
 
-use client::{Call, Http};
+use client::{Call, Http, json_of, typed};
 use environment::exit::{Exit, Problem};
 use http::Method;
 use model::status::ClusterStatus;
+
+use super::credentials;
 
 /// Names all that is wrong.
 pub(super) async fn check(servers: &Http, whole: &ClusterStatus) -> Result<(), Problem> {
@@ -23,6 +26,13 @@ pub(super) async fn check(servers: &Http, whole: &ClusterStatus) -> Result<(), P
                 node.id, node.admin
             ));
         }
+    }
+    // Programs before 0.10.0 lack the route.
+    if let Ok(answer) = servers
+        .call(&Call::new(Method::GET, credentials::PATH))
+        .await
+    {
+        faults.extend(credentials::problems(&typed(&json_of(&answer)?)?));
     }
     if faults.is_empty() {
         Ok(())
@@ -53,7 +63,12 @@ fn faults(whole: &ClusterStatus) -> Vec<String> {
             .count();
         let (has, wanted) = (
             whole.fewest_replicas(region.region),
-            stores.min(region.replicas.into()),
+            // A region of one node is a trial.
+            if stores == 1 {
+                1
+            } else {
+                region.replicas.into()
+            },
         );
         if has < wanted {
             faults.push(format!(

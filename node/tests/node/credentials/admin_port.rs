@@ -30,6 +30,7 @@ async fn changes_need_the_key_and_a_revoked_token_admits_no_node() {
             );
         }
     }
+    until_logged(&cluster, 0, "administrative request refused").await;
     assert_eq!(cluster.metric(0, "psp_node_ready").await, Some(1.0));
 
     let made = cluster.json("node join-token --uses 5 -o json");
@@ -95,6 +96,16 @@ async fn the_last_authority_and_the_second_of_three_nodes_leave_only_by_force() 
         &["fewer than three nodes"],
     );
     assert_contains(&cluster.fails("node remove 2"), &["one node", "--force"]);
+    until("node 3 has left", async || {
+        cluster.admin(0, "cluster").await?["nodes"][2]
+            .is_null()
+            .then_some(())
+    })
+    .await;
+    assert_contains(
+        &cluster.fails("cluster status --check"),
+        &["2 of 3 replicas"],
+    );
     cluster.run("node remove 2 --force");
     until_logged(&cluster, 0, "set admin.require_key").await;
 }

@@ -118,7 +118,11 @@ async fn the_authority_is_replaced_and_a_certificate_of_the_old_one_is_refused()
     ));
     let new = read(&ca.join("ca.crt"));
     let both = read(&identity(0).join("ca.crt")) + &new;
-    write(&ca.join("ca.crt"), &both);
+    // As `cat` joins two files of which the first has no last newline.
+    write(
+        &ca.join("ca.crt"),
+        &both.replace("-----\n-----", "----------"),
+    );
     let old_files = ["node.key", "node.crt"].map(|name| (name, read(&identity(2).join(name))));
     let issue = |node: usize| {
         let out = tempfile::tempdir().unwrap();

@@ -54,6 +54,26 @@ async fn a_node_with_another_cluster_secret_is_not_ready() {
 }
 
 #[tokio::test]
+async fn a_node_with_another_operators_key_fails_the_check() {
+    let cluster = dev().with_setting("secrets.operator_key=own-key");
+    let files = [0, 1, 2].map(|node| of_node(&cluster, node, "own-key"));
+    let key = "psp_the-key-of-the-operator";
+    for file in &files {
+        write(file, key);
+    }
+    write(&cluster.folder().join("secrets/operator-key"), key);
+    let cluster = cluster.start().await;
+    write(&files[2], "psp_a-key-that-was-withdrawn");
+    until_logged(&cluster, 2, "another operator's key").await;
+    assert_contains(
+        &cluster.fails("cluster status --check"),
+        &["node 3: secrets.operator_key"],
+    );
+    write(&files[2], key);
+    until_succeeds(&cluster, "cluster status --check").await;
+}
+
+#[tokio::test]
 async fn one_wrong_master_key_does_not_found_a_cluster_and_wrong_ones_on_all_nodes_are_no_damage() {
     let mut cluster = found_with_one_wrong("master_key", "no-master-key").await;
     let (id, clients, key) = (

@@ -35,8 +35,10 @@ pub(super) fn read_certificate(
 
 /// Reads the certificates of the trusted authorities, at least one.
 pub(super) fn read_authorities(folder: &Path) -> Result<Vec<CertificateDer<'static>>, CaError> {
-    let pem = read(folder, CA_CERTIFICATE)?;
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
+    // `cat` joins the lines of two files if the first does not end with a newline. The second would be skipped.
+    let pem = String::from_utf8_lossy(&read(folder, CA_CERTIFICATE)?)
+        .replace("-----BEGIN", "\n-----BEGIN");
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     all.ok()
         .filter(|all| !all.is_empty())
         .ok_or(CaError::Invalid("ca.crt must contain PEM certificates"))
