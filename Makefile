@@ -75,7 +75,7 @@ deb-test: ## Install, run, upgrade and remove a package under systemd in a conta
 	@WITH_TEST_HOOKS=1 deploy/debian/build $(TESTED) --fast --output .run/deb/test.deb
 	@deploy/debian/test .run/deb/test.deb
 
-image-test: ## Build the container image with buildah, and run three nodes from it as the chart would, as root (PSPD=path skips compiling in the image)
+image-test: ## Build the container image with buildah, and run nodes from it as the chart would, as root (PSPD=path skips compiling in the image)
 	@.ci/setup image-test
 	@.ci/chart tools
 	@deploy/docker/test $(if $(PSPD),"$(PSPD)")
