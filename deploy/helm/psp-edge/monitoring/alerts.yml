@@ -26,7 +26,7 @@ groups:
     labels:
       severity: page
     annotations:
-      summary: '{{ $value }} storing nodes of region number {{ $labels.region_id }} do not report to Prometheus'
+      summary: Prometheus lacks {{ $value }} of the storing nodes of region number {{ $labels.region_id }}
       description: A pod is Pending or gone, or a node is not among the targets. One node away is survived; a second one of three stops writes.
       runbook: docs/operations.md#a-node-does-not-answer
   - alert: PspdNotReady
