@@ -1,7 +1,7 @@
 //! Scenarios on `pspd dev`, without root. Each run has a seed, a report and two verdicts: the checkers found no
 //! violation, and the run reached the situations that it claims to cover.
 //!
-//! | module | scenario (the numbers are those of `docs/testing.md`) |
+//! | module | scenario (the numbers are those of `chaos-tests/README.md`) |
 //! |---|---|
 //! | `quiet` | no fault: the baseline of all other runs |
 //! | `leader_killed` | 2: the leader is killed every two seconds |

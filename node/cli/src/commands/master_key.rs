@@ -95,7 +95,11 @@ async fn begin(servers: &Http, wanted: Option<u32>) -> Result<Rotation, Problem>
         match try_to_begin(servers, wanted, has_waited).await {
             Ok(Some(rotation)) => return Ok(rotation),
             Ok(None) => progress::say("waiting until the nodes have read their key files again"),
-            Err(problem) if start.elapsed() >= START_TIMEOUT => return Err(problem),
+            Err(problem)
+                if problem.has_code("unauthorized") || start.elapsed() >= START_TIMEOUT =>
+            {
+                return Err(problem);
+            }
             Err(problem) => {
                 let text = format!("{problem}; trying again");
                 if text != noted {

@@ -32,6 +32,14 @@ async fn changes_need_the_key_and_a_revoked_token_admits_no_node() {
     }
     until_logged(&cluster, 0, "administrative request refused").await;
     assert_eq!(cluster.metric(0, "psp_node_ready").await, Some(1.0));
+    let [master_keys, api_key] =
+        ["master-key", "api-key"].map(|name| cluster.folder().join("secrets").join(name));
+    cluster.run(&format!("key new-master {}", master_keys.display()));
+    let wrong_key = format!(
+        "key rotate-master --timeout 30 --operator-key-file {}",
+        api_key.display()
+    );
+    assert_eq!(cluster.pspd(&wrong_key).status.code(), Some(7));
 
     let made = cluster.json("node join-token --uses 5 -o json");
     let [id, token] = ["id", "token"].map(|name| made[name].as_str().unwrap());
