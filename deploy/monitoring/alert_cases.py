@@ -103,6 +103,9 @@ CASES = [
     Case("a region was removed", "", {'psp_raft_leads{group="r1-s0"}': f"1 {GONE}"}),
     Case("a node is not ready", "NotReady", {"psp_node_ready": "0"}, minutes=16),
     Case("no node is ready", "NoNodeReady", on_all={"psp_node_ready": "0"}),
+    Case(
+        "only an edge is ready", "NoNodeReady", {"psp_node_ready": "1", "psp_node_edge": "1"}, {"psp_node_ready": "0"}
+    ),
     Case("a node keeps restarting", "Restarts", {STARTED: RISES}),
     Case("a node restarts once", "", {STARTED: "0 60"}),
     Case("an upgrade is not finished", "MixedVersions", {'pspd_build_info{version="0"}': "1"}, minutes=1500),

@@ -48,9 +48,13 @@ groups:
           summary: "Node {{ $labels.instance }} is not ready"
           description: "Load balancers send it no clients. Its /readyz names the reason."
           runbook: docs/operations.md#health-endpoints
-      # A node of a version before 0.10.0 does not report its readiness, and counts as ready.
+      # A node of a version before 0.10.0 does not report its readiness, and counts as ready. An edge serves nothing alone.
       - alert: PspdNoNodeReady
-        expr: max by (psp_cluster, region) (psp_node_ready or on (psp_cluster, instance) up{job="pspd"} == 1) == 0
+        expr: |
+          max by (psp_cluster, region) (
+            (psp_node_ready or on (psp_cluster, instance) up{job="pspd"} == 1)
+            unless on (psp_cluster, instance) psp_node_edge == 1
+          ) == 0
         for: 2m
         labels: { severity: page }
         annotations:

@@ -58,6 +58,9 @@ pub const SCALE_STEPS_FAILED: &str = "psp_scale_steps_failed_total";
 /// Metric for the spans of traces. Its label `outcome` is `sent` or `dropped`.
 pub const TRACE_SPANS: &str = "psp_trace_spans_total";
 
+/// Metric that is 1 on an edge.
+pub const NODE_EDGE: &str = "psp_node_edge";
+
 /// Metric that is 1 while `/readyz` answers 200.
 pub const NODE_READY: &str = "psp_node_ready";
 
@@ -166,6 +169,7 @@ fn describe() {
         TRACE_SPANS,
         "Spans of traces, sent to the receiver or dropped."
     );
+    describe_gauge!(NODE_EDGE, "1 on an edge, which stores no sessions.");
     describe_gauge!(NODE_READY, "1 while /readyz answers 200.");
 }
 

@@ -38,7 +38,7 @@ use crate::admin::Hooks;
 use crate::backups::ScheduledBackups;
 use crate::credentials::{self, Watcher, master_keys};
 use crate::host_admin::HostAdmin;
-use crate::metrics::Registry;
+use crate::metrics::{NODE_EDGE, Registry};
 use crate::sso::OidcProvider;
 use crate::tasks::{self, Tasks};
 use crate::traces::Exporter;
@@ -107,6 +107,7 @@ impl Node {
         crate::backups::check(config)?;
         let traces = Exporter::from_config(config)?;
         let needs_master_key = join::needs_master_key(config);
+        metrics::gauge!(NODE_EDGE).set(f64::from(!needs_master_key));
         let keys = needs_master_key.then(|| master_keys::key_ring(config));
         let keys = keys.transpose()?.unwrap_or_default();
         let ring = keys.clone();

@@ -39,7 +39,7 @@ groups:
       description: Load balancers send it no clients. Its /readyz names the reason.
       runbook: docs/operations.md#health-endpoints
   - alert: PspdNoNodeReady
-    expr: max by (psp_cluster, region) (psp_node_ready{psp_cluster=~".*"} or on (psp_cluster, instance) up{psp_cluster=~".*",job="pspd"} == 1) == 0
+    expr: max by (psp_cluster, region) ( (psp_node_ready{psp_cluster=~".*"} or on (psp_cluster, instance) up{psp_cluster=~".*",job="pspd"} == 1) unless on (psp_cluster, instance) psp_node_edge{psp_cluster=~".*"} == 1 ) == 0
     for: 2m
     labels:
       severity: page

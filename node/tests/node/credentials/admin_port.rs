@@ -32,6 +32,7 @@ async fn changes_need_the_key_and_a_revoked_token_admits_no_node() {
     }
     until_logged(&cluster, 0, "administrative request refused").await;
     assert_eq!(cluster.metric(0, "psp_node_ready").await, Some(1.0));
+    assert_eq!(cluster.metric(0, "psp_node_edge").await, Some(0.0));
     let [master_keys, api_key] =
         ["master-key", "api-key"].map(|name| cluster.folder().join("secrets").join(name));
     cluster.run(&format!("key new-master {}", master_keys.display()));
