@@ -70,10 +70,10 @@ def the_operators_key_is_replaced(stage: Stage) -> None:
     node, edge = (stage.machines.endpoints[it][0] for it in (NAME, f"{NAME}-edge"))
     assert [ask_for_token(it, stage.key("api-key")) for it in (node, edge)] == [401, 401]
     put(stage, "keys", "operator-key", f"{old}{new}\n")
-    until_all(stage, "the nodes have two keys", lambda node: node["operatorKeys"] in (0, 2))
+    until_all(stage, "the nodes have two keys", lambda node: len(node["operatorKeys"]) in (0, 2))
     stage.pspd_in(FIRST, "node", "join-token")
     put(stage, "keys", "operator-key", new)
-    until_all(stage, "the nodes have one key", lambda node: node["operatorKeys"] < 2)
+    until_all(stage, "the nodes have one key", lambda node: len(node["operatorKeys"]) < 2)
     assert ask_for_token(node, old) == 401
     assert ask_for_token(node, new) < 300
     stage.pspd_in(FIRST, "node", "join-token")

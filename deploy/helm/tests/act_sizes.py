@@ -48,20 +48,22 @@ def the_rendered_chart_is_applied(stage: Stage) -> None:
 
 
 def a_lower_scale_stops_no_node_that_is_not_drained(stage: Stage) -> None:
-    """An edit of the StatefulSet is refused at once."""
+    """An edit of the StatefulSet is refused at once, and so is an eviction while the scale is too low."""
     pods = stage.running()
     assert "without a drain" in refusal(lambda: stage.api.kubectl("patch", NODES, '--patch={"spec": {"replicas": 3}}'))
     stage.api.kubectl("scale", NODES, "--replicas=3")
     stage.stays(pods)
+    assert stage.evict(f"{NAME}-0") == 422
     stage.api.kubectl("scale", NODES, f"--replicas={SIZE}")
     stage.settle(SIZE)
 
 
 def a_statefulset_that_is_created_again_keeps_its_pods(stage: Stage) -> None:
-    """Operators do that to change an immutable field."""
+    """Operators do that to change an immutable field, or to take the old chart's number out of the release."""
     pods = stage.running()
     stage.api.kubectl("delete", NODES, "--cascade=orphan")
     stage.helm("upgrade", *GROWING)
+    assert f"replicas: {SIZE}" not in stage.api.helm("get", "manifest", NAME)
     stage.stays(pods)
     stage.settle(SIZE)
 
@@ -171,7 +173,12 @@ SCENES = [
     all_nodes_stop_and_start,
     an_installation_finds_the_volumes_but_no_master_key,
 ]
-FROM_THE_OLD_CHART_BY_HELM = [the_old_chart_is_installed_and_grows, the_first_upgrade_waits_for_pod_0_and_fails]
+FROM_THE_OLD_CHART_BY_HELM = [
+    the_old_chart_is_installed_and_grows,
+    the_first_upgrade_waits_for_pod_0_and_fails,
+    a_statefulset_that_is_created_again_keeps_its_pods,
+    a_failed_upgrade_is_rolled_back,
+]
 FROM_THE_OLD_CHART_BY_HELM_4 = [
     the_old_chart_is_installed_by_the_server_and_grows,
     the_first_upgrade_takes_the_number_out_of_the_release,

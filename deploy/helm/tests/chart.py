@@ -37,7 +37,7 @@ COMBINATIONS: dict[str, Json] = {
     "autoscaled": {"autoscaling": {"provider": "kubernetes"}, "zones": {"from": "none"}},
     "bare": {
         "existingSecrets": {"masterKey": "m"},
-        "nodes": {"resources": None, "config": {"secrets": {"master_key_command": ["/extra/fetch", "<key>"]}}},
+        "nodes": {"resources": None, "config": {"secrets": {"master_key_command": ["/bin/echo", "<key>"]}}},
         "zones": {"from": "none"},
         "guards": {"enabled": False},
         "disruptionBudget": {"enabled": False},

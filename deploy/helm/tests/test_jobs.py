@@ -58,6 +58,26 @@ def test_no_secret_is_made_anew_for_a_cluster_that_exists(
 
 
 @pytest.mark.parametrize(
+    ("spec", "is_bound_by_controller", "code"),
+    [
+        ({"dataSource": {"kind": "VolumeSnapshot"}}, False, 78),
+        ({"volumeName": "disk"}, False, 78),
+        ({"volumeName": "pvc-former"}, True, 78),
+        ({"volumeName": "pvc-own"}, True, 0),
+    ],
+)
+def test_a_restored_claim_counts_although_its_pod_is_new(
+    tmp_path: Path, spec: Json, is_bound_by_controller: bool, code: int
+) -> None:
+    claims = json.loads(listed("data-psp-edge", {0: "00:00"}))
+    annotations = {"pv.kubernetes.io/bound-by-controller": "yes"} if is_bound_by_controller else {}
+    claims["items"][0]["metadata"] |= {"uid": "own", "annotations": annotations}
+    claims["items"][0]["spec"] = spec
+    answers = {"persistentvolumeclaims": json.dumps(claims), "pods": listed("psp-edge", {0: "00:00"}), "secrets": ""}
+    assert run_job(tmp_path, "defaults", "secrets", answers) == (code, [] if code else SECRETS)
+
+
+@pytest.mark.parametrize(
     ("claims", "pending", "present", "made"),
     [
         (listed("data-psp-edge-staging", {0: "00:00"}), {}, [], SECRETS),

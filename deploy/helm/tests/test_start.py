@@ -1,6 +1,6 @@
 """The scripts that start a pod, with the real pspd up to `serve --check`.
 
-The folders of a pod lie in a temporary one. DNS, curl and the request for a token are stubs, so nothing is contacted.
+The folders of a pod lie in a temporary one. DNS and curl are stubs, so nothing is contacted.
 """
 
 import json
@@ -20,12 +20,15 @@ CLUSTER = "12" * 16
 STUBS = {
     "getent": '[ ! -e "$ROOT/cluster" ] || echo "192.0.2.9 STREAM"',
     "curl": """case $* in
+        */join-tokens)
+            key=$(head -n 1 "$ROOT/etc/pspd/keys/operator-key")
+            grep -qxF "Authorization: Bearer $key" "$ROOT/run/pspd/operator" && printf '{"token": "%064d"}' 0 ;;
         */admin/v1/cluster) cat "$ROOT/cluster" ;;
         */readyz) cat "$ROOT/readyz" ;;
         */nodes/machine) cat "$ROOT/machine" ;;
         *) exit 7 ;;
     esac""",
-    "pspd": f'if [ "$2" = join-token ]; then echo {"t" * 64}; else exec "$PSPD" "$@"; fi',
+    "pspd": 'exec "$PSPD" "$@"',
 }
 
 

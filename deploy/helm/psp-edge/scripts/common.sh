@@ -23,12 +23,19 @@ kubernetes() {
         --request "$method" "$@" "https://$(host_of "$KUBERNETES_SERVICE_HOST"):$KUBERNETES_SERVICE_PORT$path"
 }
 
-# The claims of the StatefulSet that NODES names, as a JSON array of {ordinal, created}.
+# The claims of the StatefulSet that NODES names, as a JSON array of {ordinal, created, is_restored}. A restored claim has
+# a source, or came with the name of its volume, or has the volume that was provisioned for another claim.
 node_claims() {
     listed=$(kubernetes GET "/api/v1/namespaces/$(cat $account/namespace)/persistentvolumeclaims" --fail) || return
     printf %s "$listed" |
-        jq --arg pattern "^data-$NODES-(?<ordinal>[0-9]+)\$" '[.items[].metadata | select(.deletionTimestamp == null) |
-            {ordinal: (.name | capture($pattern).ordinal | tonumber), created: (.creationTimestamp | fromdate)}]'
+        jq --arg pattern "^data-$NODES-(?<ordinal>[0-9]+)\$" '[.items[] | .spec as $spec | .metadata |
+            select(.deletionTimestamp == null) | ($spec.volumeName // "") as $volume | {
+                ordinal: (.name | capture($pattern).ordinal | tonumber),
+                created: (.creationTimestamp | fromdate),
+                is_restored: (($spec.dataSource // $spec.dataSourceRef) != null or
+                    ($volume != "" and .annotations["pv.kubernetes.io/bound-by-controller"] == null) or
+                    (($volume | startswith("pvc-")) and $volume != "pvc-\(.uid)"))
+            }]'
 }
 
 # admin HOST PATH [CURL-ARGUMENT...]: calls the admin listener of a node.
@@ -36,6 +43,13 @@ admin() {
     url=http://$1:7400$2
     shift 2
     curl --silent --fail --noproxy '*' --connect-timeout 1 --max-time 5 "$@" "$url"
+}
+
+# join_token TERMS: asks `member` for a token, and prints the answer. Not with pspd, which up to 0.9 sends no operator's key.
+join_token() {
+    sed -n '/[^[:space:]]/{s/^[[:space:]]*/Authorization: Bearer /p;q;}' /etc/pspd/keys/operator-key >/run/pspd/operator
+    admin "$member" /admin/v1/join-tokens --show-error --max-time 20 --header @/run/pspd/operator \
+        --header 'Content-Type: application/json' --data-binary "$1"
 }
 
 # Sets `member` to a node that belongs to a cluster and `status` to its report, or both to nothing. Prefers a node that

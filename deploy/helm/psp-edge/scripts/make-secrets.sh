@@ -10,8 +10,8 @@ claims=$(node_claims)
 pods=$(kubernetes GET "$namespace/pods?fieldSelector=status.phase%3DPending" --fail)
 used=$(printf %s "$pods" | jq -r --argjson claims "$claims" --arg nodes "$NODES" '
     (.items | map(.metadata | {(.name): (.creationTimestamp | fromdate)}) | add) as $pending |
-    [$claims[] | "\($nodes)-\(.ordinal)" as $pod | select(($pending[$pod] // infinite) - .created | fabs > 5) |
-        "data-\($pod)"] | join(", ")')
+    [$claims[] | "\($nodes)-\(.ordinal)" as $pod |
+        select(.is_restored or (($pending[$pod] // infinite) - .created | fabs > 5)) | "data-\($pod)"] | join(", ")')
 
 # create NAME FOLDER: a secret with the files of the folder.
 create() {
@@ -24,8 +24,8 @@ create() {
     case $code in
         201)
             if [ -n "$used" ]; then
-                say "the secret $1 is missing, but a cluster exists on $used: restore the secret from your copy." \
-                    "To begin a new, empty cluster instead, uninstall and delete these claims"
+                say "the secret $1 is missing, but $used may hold a cluster: restore the secret from your copy." \
+                    "If no node has ever run, or to begin an empty cluster, uninstall, delete these claims, and install again"
                 exit 78
             fi
             say "the secret $1 is created"

@@ -31,8 +31,7 @@ if [ "$made_by" = "$cluster" ] && [ "$now" -lt "${renew_at:-0}" ] && [ "$stored_
     exit
 fi
 
-pspd node join-token --admin "http://$member:7400" --role edge --uses 10000 --minutes $((30 * 24 * 60)) --timeout 20 \
-    --operator-key-file /etc/pspd/keys/operator-key --output json >/run/pspd/token
+join_token "{\"role\": \"edge\", \"uses\": 10000, \"minutes\": $((30 * 24 * 60))}" >/run/pspd/token
 jq --arg cluster "$cluster" --arg issuer "$issuer" --arg at $((now + 3 * 24 * 3600)) \
     '{stringData: {token, id: (.id // ""), cluster: $cluster, issuer: $issuer, "renew-at": $at}}' /run/pspd/token >/run/pspd/patch
 kubernetes PATCH "$secret" --fail --header 'Content-Type: application/merge-patch+json' \

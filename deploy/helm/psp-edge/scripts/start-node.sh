@@ -65,8 +65,8 @@ enter() {
             issue $((ordinal + 1))
             return
         fi
-        if [ -n "$is_current" ] && pspd node join-token --admin "http://$member:7400" --role store --minutes 5 \
-            --operator-key-file /etc/pspd/keys/operator-key --timeout 10 >/run/pspd/join-token; then
+        if [ -n "$is_current" ] && made=$(join_token '{"role": "store", "minutes": 5}'); then
+            printf %s "$made" | jq -r .token >/run/pspd/join-token
             # shellcheck disable=SC2016 # a variable of jq
             former=$(from_status --arg peer "$name:7500" '[.nodes[] | select(.peer == $peer) | .id] | max // empty')
             [ -z "$former" ] || configure cluster.join.replaces "$former"

@@ -3,12 +3,12 @@
 {{- if dig "enabled" true (.Values.guards | default dict) }}true{{ end -}}
 {{- end }}
 
-{{/* What the policies for the deletion of a node's pod share. Evictions do not pass them: the budget decides those. */}}
+{{/* What the policies for the deletion of a node's pod share. An eviction is no such request. */}}
 {{- define "psp-edge.podGuard" -}}
 failurePolicy: Fail
 matchConstraints:
   resourceRules:
-    - {apiGroups: [""], apiVersions: [v1], operations: [DELETE], resources: [pods]}
+    - {apiGroups: [""], apiVersions: [v1], operations: [DELETE], resources: [pods], scope: Namespaced}
 matchConditions:
   # Kubernetes' other controllers clear up after lost machines and deleted objects.
   - name: by-a-rollout-or-a-client
@@ -18,6 +18,9 @@ matchConditions:
   - name: not-stopping-yet
     expression: "!has(oldObject.metadata.deletionTimestamp)"
 variables:
+  # Without accounts for its controllers, the controller manager empties a namespace under its own name.
+  - name: namespaceEnds
+    expression: has(namespaceObject.metadata.deletionTimestamp)
   - name: isReady
     expression: oldObject.status.?conditions.orValue([]).exists(it, it.type == 'Ready' && it.status == 'True')
   # A node that runs may vote although it is not ready. One that is pending or crashes does not.
@@ -38,7 +41,7 @@ size:
   failurePolicy: Fail
   matchConstraints:
     resourceRules:
-      - {apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [statefulsets]}
+      - {apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [statefulsets], scope: Namespaced}
   validations:
     - expression: object.spec.replicas >= oldObject.spec.replicas
       messageExpression: >-
@@ -52,7 +55,7 @@ majority:
     - name: ready
       expression: params.status.?readyReplicas.orValue(0)
     - name: isOff
-      expression: params.spec.replicas == 0 || has(params.metadata.deletionTimestamp)
+      expression: variables.namespaceEnds || params.spec.replicas == 0 || has(params.metadata.deletionTimestamp)
     - name: isSurplus
       expression: int(oldObject.metadata.name.find('[0-9]+$')) >= params.spec.replicas
   validations:
@@ -66,11 +69,32 @@ majority:
       messageExpression: "'another node is not ready, and any two may be the majority of a group.' + variables.override"
 
 # A StatefulSet counts an evicted pod as ready until its probe fails. The budget does not.
-evictions:
+budget:
   paramKind: {apiVersion: policy/v1, kind: PodDisruptionBudget}
   {{- include "psp-edge.podGuard" . | nindent 2 }}
   validations:
     - expression: >-
-        !variables.isReady || params.status.?disruptionsAllowed.orValue(0) > 0 || params.status.?expectedPods.orValue(0) == 0
+        variables.namespaceEnds || !variables.isReady ||
+        params.status.?disruptionsAllowed.orValue(0) > 0 || params.status.?expectedPods.orValue(0) == 0
       messageExpression: "'another node is not ready or stops, and any two may be the majority of a group.' + variables.override"
+
+# The budget counts from the scale. While that is too low, it would allow several evictions at once.
+evictions:
+  paramKind: {apiVersion: apps/v1, kind: StatefulSet}
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [pods/eviction], scope: Namespaced}
+    # An eviction has no labels.
+    objectSelector: {}
+  matchConditions:
+    - name: of-a-node
+      expression: request.name.matches('^{{ include "psp-edge.name" . }}-[0-9]+$')
+  validations:
+    # One pod too many that is not ready is a drained node.
+    - expression: >-
+        params.spec.replicas == 0 || params.metadata.?labels.orValue({}).exists(key, key == 'psp-edge/guard') ||
+        (params.status.?readyReplicas.orValue(0) <= params.spec.replicas &&
+        params.status.?replicas.orValue(0) <= params.spec.replicas + 1)
+      message: the scale of the StatefulSet is below the number of its nodes. Raise it again
 {{- end }}

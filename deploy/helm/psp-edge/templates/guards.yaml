@@ -20,8 +20,12 @@ change of a parameter again once no binding has named its kind (kubernetes/kuber
 {{- with $spec.paramKind }}
 {{- $_ := set $binding "paramRef" (dict "name" $name "namespace" $namespace "parameterNotFoundAction" "Allow") }}
 {{- end }}
-{{- $_ := set $spec.matchConstraints "namespaceSelector" (dict "matchLabels" (dict "kubernetes.io/metadata.name" $namespace)) }}
+{{- /* With its defaults, and those of its rules: a server-side apply compares this field as a whole. */}}
+{{- $_ := set $spec.matchConstraints "matchPolicy" "Equivalent" }}
+{{- $_ = set $spec.matchConstraints "namespaceSelector" (dict "matchLabels" (dict "kubernetes.io/metadata.name" $namespace)) }}
+{{- if not (hasKey $spec.matchConstraints "objectSelector") }}
 {{- $_ = set $spec.matchConstraints "objectSelector" (dict "matchLabels" (include "psp-edge.selector" $node | fromYaml) "matchExpressions" (list (dict "key" "psp-edge/guard" "operator" "NotIn" "values" (list "off")))) }}
+{{- end }}
 
 {{- range $kind, $body := dict "ValidatingAdmissionPolicy" $spec "ValidatingAdmissionPolicyBinding" $binding }}
 ---

@@ -44,7 +44,7 @@ activeDeadlineSeconds: 600
 ttlSecondsAfterFinished: 86400
 # The script's refusal. Another attempt does not help.
 podFailurePolicy:
-  rules: [{action: FailJob, onExitCodes: {operator: In, values: [78]}}]
+  rules: [{action: FailJob, onExitCodes: {operator: In, values: [78]}, onPodConditions: []}]
 template:
   metadata:
     labels: {{- include "psp-edge.selector" (dict "root" . "component" "secrets") | nindent 6 }}

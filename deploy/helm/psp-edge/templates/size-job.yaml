@@ -6,7 +6,7 @@
 {{- $root := .root -}}
 {{- $name := include "psp-edge.name" $root -}}
 activeDeadlineSeconds: 3600
-ttlSecondsAfterFinished: 86400
+ttlSecondsAfterFinished: {{ ternary 86400 30 .hasLookup }}
 template:
   metadata:
     labels: {{- include "psp-edge.selector" (dict "root" $root "component" "size") | nindent 6 }}
@@ -31,11 +31,18 @@ template:
         emptyDir: {medium: Memory, sizeLimit: 4Mi}
 {{- end }}
 {{- $sizes := ternary (dict "first" .Values.autoscaling.minNodes "least" 3) (dict "first" .Values.nodes.replicas "least" .Values.nodes.replicas) $isScaled }}
-{{- $spec := include "psp-edge.sizeJob" (set $sizes "root" .) }}
+{{- /*
+Under `helm template`, the revision and so the name never change: the job must be gone for the next apply to run it.
+Helm itself would wait in vain for a job that is gone.
+*/}}
+{{- $hasLookup := not (empty (lookup "apps/v1" "StatefulSet" .Release.Namespace "")) }}
+{{- $spec := include "psp-edge.sizeJob" (set (set $sizes "root" .) "hasLookup" $hasLookup) }}
 # No hook: `helm install --wait` runs hooks after the nodes are ready, and the nodes wait for this job.
 apiVersion: batch/v1
 kind: Job
 metadata: {{- include "psp-edge.metadata" (dict "root" . "component" "size" "suffix" (printf "size-%s" (print .Release.Revision $spec | sha256sum | trunc 8))) | nindent 2 }}
+  # Argo CD runs it with each sync, and does not miss it afterwards.
+  annotations: {argocd.argoproj.io/hook: Sync}
 spec: {{- $spec | nindent 2 }}
 ---
 apiVersion: v1
