@@ -110,7 +110,19 @@ impl Image {
     /// A sentence, if the disk cannot be mounted.
     pub fn power_on(&self) -> Result<(), String> {
         self.detach()?;
-        self.attach()
+        self.attach()?;
+        // A mount namespace that was made meanwhile has a copy of the mount, which keeps the file system as it is.
+        let probe = self.mount.join("after-shutdown");
+        let is_writable = File::create(&probe).and_then(|_| std::fs::remove_file(&probe));
+        match is_writable {
+            Err(error) if error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()) => {
+                Err(format!(
+                    "{} is still shut down: another mount namespace holds it",
+                    self.mount.display()
+                ))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Replaces the disk by an empty one.

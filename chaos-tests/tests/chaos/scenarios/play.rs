@@ -13,6 +13,8 @@ use reqwest::Method;
 
 /// Time limit until a region serves again after all its nodes are back.
 pub(crate) const SERVES_WITHIN: Duration = Duration::from_secs(10);
+/// So many lines of each node's log are printed if it does not.
+const LAST_LOG_LINES: usize = 30;
 
 /// Time limit until a node is refused because its disk has lost data that the node had acknowledged.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(8);
@@ -129,10 +131,14 @@ impl Play {
                         self.rig.exit_status(node)
                     ));
                 }
-                let logs = self.rig.folder().display();
-                unreachable!(
-                    "the region does not serve again: {states:#?} {leaders:?}; logs in {logs}"
-                );
+                // The rig's folder is removed with the rig.
+                for node in 0..self.rig.count() {
+                    let log = self.rig.log(node);
+                    let lines: Vec<&str> = log.lines().collect();
+                    let last = &lines[lines.len().saturating_sub(LAST_LOG_LINES)..];
+                    println!("the end of the log of node {node}:\n{}", last.join("\n"));
+                }
+                unreachable!("the region does not serve again: {states:#?} {leaders:?}");
             }
             period.tick().await;
         }
