@@ -113,7 +113,7 @@ impl Image {
         self.attach()?;
         // A mount namespace that was made meanwhile has a copy of the mount, which keeps the file system as it is.
         let probe = self.mount.join("after-shutdown");
-        let is_writable = File::create(&probe).and_then(|_| std::fs::remove_file(&probe));
+        let is_writable = File::create(&probe).and_then(|_| fs::remove_file(&probe));
         match is_writable {
             Err(error) if error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()) => {
                 Err(format!(
