@@ -27,12 +27,14 @@ pub(super) async fn check(servers: &Http, whole: &ClusterStatus) -> Result<(), P
             ));
         }
     }
-    // Programs before 0.10.0 lack the route.
-    if let Ok(answer) = servers
+    match servers
         .call(&Call::new(Method::GET, credentials::PATH))
         .await
     {
-        faults.extend(credentials::problems(&typed(&json_of(&answer)?)?));
+        Ok(answer) => faults.extend(credentials::problems(&typed(&json_of(&answer)?)?)),
+        // Programs before 0.10.0 lack the route.
+        Err(problem) if problem.exit() == Exit::NotFound => {}
+        Err(problem) => faults.push(format!("the nodes' secrets cannot be checked: {problem}")),
     }
     if faults.is_empty() {
         Ok(())

@@ -1,4 +1,4 @@
-//! Secrets from files. They are read at the start, refused if other users may read them, and never printed.
+//! Secrets from files. They are refused if other users may read them, and never printed.
 //!
 //! The master key encrypts the keys of all tenants: with it and a disk, all sessions can be read. The cluster secret
 //! authenticates tokens and cursors. The API key authenticates clients.

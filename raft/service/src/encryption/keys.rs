@@ -253,7 +253,7 @@ impl KeyRing {
         !ring.lacks && !ring.is_unchecked
     }
 
-    /// Notes that the key that wraps cannot become the first one of a new cluster. Returns whether that is news.
+    /// Notes that as many nodes of a new cluster have another key. Returns whether that is news.
     pub(crate) fn note_outvoted(&self) -> bool {
         !std::mem::replace(&mut self.masters.write().lacks, true)
     }

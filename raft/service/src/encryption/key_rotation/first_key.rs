@@ -9,8 +9,8 @@ use super::KeyRotation;
 use super::queries::HasMasterKey;
 
 impl KeyRotation {
-    /// Whether more than half of the nodes that store sessions have this node's key. If that cannot be so, the node stores
-    /// nothing under it.
+    /// Whether more than half of the nodes that store sessions have this node's key. If as many have another one, this node
+    /// reports that it lacks the cluster's key.
     pub(super) async fn has_majority(&self, own: MasterKeyId, map: &MetaState) -> bool {
         let Ok(links) = self.node.links() else {
             return false;
@@ -29,18 +29,14 @@ impl KeyRotation {
                 .ok()
         }))
         .await;
-        let count = |has: u32| {
-            answers
-                .iter()
-                .filter(|answer| **answer == Some(has))
-                .count()
-        };
+        let count = |answer: u32| answers.iter().filter(|it| **it == Some(answer)).count();
+        let (with_key, without_key) = (count(1), count(0));
         // A tie counts, also while nodes are silent: the operator must learn why the cluster does not start.
-        if count(0) > 0 && count(0) >= count(1) && self.node.keys.note_outvoted() {
+        if without_key > 0 && without_key >= with_key && self.node.keys.note_outvoted() {
             tracing::error!(
                 "as many nodes or more have another master key than this one: give all of them the same file"
             );
         }
-        2 * count(1) > answers.len()
+        2 * with_key > answers.len()
     }
 }
