@@ -161,6 +161,7 @@ impl From<StateError> for TabletError {
     fn from(error: StateError) -> Self {
         match error {
             StateError::Damaged(what) => Self::Damaged { what },
+            error @ StateError::OtherShard => Self::refused(error.to_string()),
             StateError::Io(cause) => Self::Io {
                 what: "read of state".to_owned(),
                 cause,

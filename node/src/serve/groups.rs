@@ -58,10 +58,7 @@ async fn start_host(
     let first_nodes = |region: u16| config.cluster.members_of(region).map(seed).collect();
     let other_region = |region: &OtherRegion| FirstNodes {
         region: RegionId::new(region.id).expect("the configuration is validated"),
-        record: RegionRecord {
-            name: region.name.clone(),
-            shards: region.shards,
-        },
+        record: RegionRecord::new(region.name.clone(), region.shards),
         nodes: first_nodes(region.id),
     };
     let host = HostConfig {

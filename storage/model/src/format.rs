@@ -12,7 +12,7 @@
 //! | 12 | pspd 0.7.0 | targets of groups, draining nodes, join tokens for several nodes |
 //! | 13 | pspd 0.8.0 | periods of plans, stored invoices, exact spending caps |
 //! | 14 | pspd 0.9.0 | ledgers in backups, events for the usage sink, outages, keys as seats, late session limits |
-//! | 15 | pspd 0.10.0, not released | regions' numbers of replicas, outages in invoices, former sessions of names, writes of equal content, tags of creating keys, locks and site tables, lists of versions, ranks for trimming, entropy tables |
+//! | 15 | pspd 0.10.0, not released | regions' numbers of replicas, outages in invoices, former sessions of names, writes of equal content, tags of creating keys, locks and site tables, lists of versions, ranks for trimming, entropy tables, splits of shards |
 //!
 //! The constants of [`Format`] describe the changes since format 8.
 //!
@@ -33,7 +33,7 @@ use crate::state::{self, Key, StateError, StateRead, StateWrite};
 const BEFORE_ENTRIES: u16 = 5;
 
 /// The number of the draft of [`Format::NEWEST`]. A release sets it to `None`.
-pub const DRAFT: Option<u16> = Some(11);
+pub const DRAFT: Option<u16> = Some(12);
 
 /// The number of a format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -119,6 +119,8 @@ impl Format {
     pub const SEVERAL_AUTHORITIES: Self = Self(15);
     /// Calls and appends between nodes may carry the context of a trace.
     pub const TRACES: Self = Self(15);
+    /// Shards can be split.
+    pub const SPLITS: Self = Self(15);
 
     /// The draft of this format that this program writes; `None` if the format is released.
     #[must_use]

@@ -219,6 +219,8 @@ pub enum Key {
     BackupSchedule,
     /// The last record that restores have added to a tenant's audit log, by the id of their cluster (a `BTreeMap<[u8; 16], u64>`).
     AuditImported(TenantId),
+    /// What the slots that a split will give away have of a tenant's counters (`shard::split::Counts`).
+    SplitCounts(TenantId),
 }
 
 /// An item that a sweep examines when it is due. The item's own record decides what happens.
@@ -248,7 +250,7 @@ pub enum Due {
     AuditCounts(TenantId),
 }
 
-/// The state cannot be read: the disk failed, or a checksum is wrong. A client's request never causes it.
+/// The state cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
     /// The store answered with an error.
@@ -257,6 +259,9 @@ pub enum StateError {
     /// A stored value is damaged. It is never served, and must be repaired from another replica.
     #[error("stored value is damaged: {0}")]
     Damaged(String),
+    /// The key belongs to a slot that a split has given to another shard. Only reads outside `apply` get this.
+    #[error("the session is in another shard")]
+    OtherShard,
 }
 
 impl From<crate::codec::CodecError> for StateError {

@@ -7,6 +7,7 @@
 //!                              staging/       files of a snapshot that is being received
 //!                              arriving/      a received snapshot as a tablet, while it is verified
 //!                              cold/          a checkpoint of the tablet, while it is scrubbed
+//!                              fork/          the directory of another group, while it is made from this one
 //!        <group>.removed, <group>.damaged     see `quarantine.rs`
 //! ```
 //! - A tablet that CURRENT does not name, and a snapshot without its manifest, were left by a crash. The next open
@@ -23,14 +24,14 @@ use std::time::Duration;
 use parking_lot::RwLock;
 
 use crate::db::options::RocksEngine;
-use crate::db::quarantine;
+use crate::db::{fork, quarantine};
 use crate::db::tablet::RocksTablet;
 use crate::error::TabletError;
 use crate::snapshot::directory::{Directory, replace_file, sync_path};
 use crate::snapshot::receiver::staged;
 use crate::snapshot::{Snapshot, SnapshotManifest, StoreKind};
 use crate::state::store::{GroupStorage, PendingSnapshot};
-use crate::state::{Tablet, verify};
+use crate::state::{Fork, Tablet, verify};
 
 const CURRENT: &str = "CURRENT";
 const SNAPSHOT: &str = "SNAPSHOT";
@@ -38,6 +39,7 @@ const FILES: &str = "files";
 const STAGING: &str = "staging";
 const ARRIVING: &str = "arriving";
 const COLD: &str = "cold";
+const FORK: &str = "fork";
 const TABLET: &str = "tablet-";
 const SNAPSHOT_DIR: &str = "snapshot-";
 const DRAFT: &str = ".draft";
@@ -77,7 +79,10 @@ impl DiskGroupStorage {
     ) -> Result<(Self, Option<(u64, Snapshot)>), TabletError> {
         quarantine::finish_removal(groups, group)?;
         let directory = groups.join(format!("{group:08x}"));
-        make_dir(&directory)?;
+        {
+            let _no_fork = engine.creating.lock();
+            make_dir(&directory)?;
+        }
         let entries = names(&directory)?;
         let (number, tablet) = match read_pointer(&directory)? {
             Some(number) => {
@@ -106,7 +111,7 @@ impl DiskGroupStorage {
         }
         for name in &entries {
             let replaced = number_of(name, TABLET).is_some_and(|other| other != number);
-            if replaced || name == ARRIVING || name == COLD {
+            if replaced || [ARRIVING, COLD, FORK].contains(&name.as_str()) {
                 remove_dir(&directory.join(name))?;
             } else if name.ends_with(DRAFT) {
                 Directory::Disk(directory.clone()).remove(name)?;
@@ -187,6 +192,32 @@ impl GroupStorage for DiskGroupStorage {
                 Err(error)
             }
         }
+    }
+
+    fn fork(&self, fork: &Fork) -> Result<bool, TabletError> {
+        let groups = self.directory.parent().unwrap_or(&self.directory);
+        let (draft, home) = (self.directory.join(FORK), groups.join(format!("{:08x}", fork.group)));
+        let make = || {
+            let path = draft.join(format!("{TABLET}1"));
+            make_dir(&draft)?;
+            self.tablet.read().clone().checkpoint(&path)?;
+            fork::rewrite(&self.engine, &path, fork)?;
+            sync_path(&path)?;
+            write_pointer(&draft, 1)?;
+            let _no_open = self.engine.creating.lock();
+            if home.exists() {
+                return Ok(false);
+            }
+            fs::rename(&draft, &home).map_err(|error| TabletError::io("moving", &draft, &error))?;
+            Ok(true)
+        };
+        remove_dir(&draft)?;
+        let made = if home.exists() { Ok(false) } else { make() };
+        remove_dir(&draft)?;
+        // Also if an earlier try has renamed it.
+        sync_path(groups)?;
+        sync_path(&self.directory)?;
+        made
     }
 
     fn uncached_copy(&self) -> Result<Arc<dyn Tablet>, TabletError> {

@@ -8,12 +8,14 @@
 //! - `shared_memory`: divides the memory for write buffers and value caches among the tablets.
 //! - `uncached`: a copy of a tablet that is read past all caches, for a scrub.
 //! - `compact`: rewrites a tablet, so that overwritten and deleted data takes no disk space.
+//! - `fork`: turns a checkpoint into the first tablet of another group.
 //! - `group_storage`: a group's directory: the pointer to its tablet, its snapshots, its staging area.
 //! - `quarantine`: directories of damaged groups, and of groups that are being removed.
 
 pub mod options;
 
 mod compact;
+mod fork;
 pub(crate) mod group_storage;
 mod handle;
 pub(crate) mod quarantine;

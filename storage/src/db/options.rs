@@ -89,6 +89,8 @@ pub struct RocksEngine {
     pub(super) write_buffers: SharedMemory,
     /// The directories of open databases.
     in_use: Mutex<Vec<Weak<Path>>>,
+    /// Held while the directory of a group is created, empty or by a fork.
+    pub(super) creating: Mutex<()>,
 }
 
 impl std::fmt::Debug for RocksEngine {
@@ -127,6 +129,7 @@ impl RocksEngine {
             value_caches: SharedMemory::new(part),
             write_buffers: SharedMemory::new(part),
             in_use: Mutex::default(),
+            creating: Mutex::default(),
         })
     }
 

@@ -452,7 +452,7 @@ fn read_entry(handle: &DbHandle, key: &[u8], tier: ReadTier) -> Result<Option<By
 }
 
 /// Encodes the applied entry: the number of bytes ever committed to the tablet, then the applied position.
-fn encode_applied(written: u64, applied: &[u8]) -> Vec<u8> {
+pub(super) fn encode_applied(written: u64, applied: &[u8]) -> Vec<u8> {
     [&written.to_be_bytes(), applied].concat()
 }
 

@@ -213,6 +213,7 @@ impl Reader<'_> {
             kind::API_KEYS_FOLLOWED => Key::ApiKeysFollowed,
             kind::BACKUP_SCHEDULE => Key::BackupSchedule,
             kind::AUDIT_IMPORTED => Key::AuditImported(self.tenant()?),
+            kind::SPLIT_COUNTS => Key::SplitCounts(self.tenant()?),
             kind::OUTAGE => Key::Outage(self.time()?),
             kind::REGION_CALLS => Key::RegionCalls(self.tenant()?, self.day()?),
             kind::REGION_SETTINGS => Key::RegionSettings(self.region()?),

@@ -323,6 +323,7 @@ fn the_bytes_of_the_keys_of_webhooks_stay() {
         (Key::ApiKeysFollowed, "5b".to_owned()),
         (Key::BackupSchedule, "5c".to_owned()),
         (Key::AuditImported(tenant), "5d01020304".to_owned()),
+        (Key::SplitCounts(tenant), "5e01020304".to_owned()),
     ]);
 }
 

@@ -158,6 +158,7 @@ fn any_billing_key() -> impl Strategy<Value = Key> {
         Just(Key::ApiKeysFollowed),
         Just(Key::BackupSchedule),
         tenant().prop_map(Key::AuditImported),
+        tenant().prop_map(Key::SplitCounts),
         any::<u64>().prop_map(|end| Key::Outage(UnixMillis(end))),
         (tenant(), any::<u32>()).prop_map(|(tenant, day)| Key::RegionCalls(tenant, Day(day))),
     ]

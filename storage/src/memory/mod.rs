@@ -7,6 +7,7 @@
 
 mod damage;
 mod dump;
+mod fork;
 mod versions;
 mod view;
 
@@ -25,7 +26,7 @@ use crate::snapshot::receiver::staged;
 use crate::snapshot::{FileEntry, Snapshot, SnapshotManifest, StoreKind};
 use crate::state::flush::{CommitCounter, UnflushedCommits};
 use crate::state::store::{GroupStorage, PendingSnapshot};
-use crate::state::{ScrubCursor, ScrubStep, Tablet, TabletStats, Txn, Unflushed, View};
+use crate::state::{Fork, ScrubCursor, ScrubStep, Tablet, TabletStats, Txn, Unflushed, View};
 use dump::{Contents, load};
 use versions::{Versions, at, prune};
 use view::MemoryView;
@@ -68,6 +69,16 @@ struct Group {
 }
 
 impl Group {
+    fn new(number: u32, common: Common, contents: Contents) -> Self {
+        Self {
+            number,
+            tablet: RwLock::new(Arc::new(MemoryTablet::new(number, common, contents))),
+            snapshot: Mutex::new(None),
+            staging: MemoryFiles::default(),
+            next: Mutex::new(1),
+        }
+    }
+
     /// Returns the group as a crash leaves it.
     fn durable_copy(&self, common: &Common) -> Self {
         let tablet = self.tablet.read().durable_copy(common);
@@ -153,17 +164,8 @@ impl MemoryDisk {
 
     pub(crate) fn open(&self, number: u32) -> (MemoryGroupStorage, Option<(u64, Snapshot)>) {
         let mut groups = self.0.groups.lock();
-        let group = groups.entry(number).or_insert_with(|| {
-            let common = self.0.common.clone();
-            let tablet = MemoryTablet::new(number, common, Contents::default());
-            Arc::new(Group {
-                number,
-                tablet: RwLock::new(Arc::new(tablet)),
-                snapshot: Mutex::new(None),
-                staging: MemoryFiles::default(),
-                next: Mutex::new(1),
-            })
-        });
+        let empty = || Group::new(number, self.0.common.clone(), Contents::default());
+        let group = groups.entry(number).or_insert_with(|| Arc::new(empty()));
         let snapshot = group.snapshot.lock().clone();
         let snapshot = snapshot
             .map(|(manifest, files)| (0, Snapshot::new(manifest, Directory::Memory(files), None)));
@@ -236,6 +238,10 @@ impl GroupStorage for MemoryGroupStorage {
             files: Directory::Memory(files),
             directory: None,
         })
+    }
+
+    fn fork(&self, fork: &Fork) -> Result<bool, TabletError> {
+        self.make_fork(fork)
     }
 
     fn save_snapshot(

@@ -3,6 +3,7 @@
 //! - [`txn`]: collects changes until they are committed. Its own reads already see them.
 //! - [`digest`]: a hash of the state that all replicas of a group share.
 //! - [`flush`]: bounds how much log a restart must replay, by flushing tablets.
+//! - [`fork`]: the first state of a group that is made from another group's.
 //! - [`store`]: a group's current tablet and newest snapshot, and how they replace each other.
 //!
 //! [`Tablet`] has two implementations with the same guarantees: RocksDB (`db`) and memory (`memory`). All functions
@@ -11,6 +12,7 @@
 
 pub mod digest;
 pub mod flush;
+pub mod fork;
 pub mod store;
 pub mod txn;
 
@@ -23,6 +25,7 @@ use model::state::StateRead;
 use crate::error::TabletError;
 
 pub use flush::{FlushPolicy, Unflushed};
+pub use fork::Fork;
 pub use store::{StateEngine, TabletStore};
 pub use txn::Txn;
 

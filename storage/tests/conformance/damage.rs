@@ -63,7 +63,7 @@ fn is_damage_detected(fixture: &Fixture) -> bool {
         match view.get(&chunk(number)) {
             Ok(got) => assert_eq!(got, Some(value(number, length(number))), "{number}"),
             Err(StateError::Damaged(_)) => found = true,
-            Err(StateError::Io(cause)) => panic!("{cause}"),
+            Err(error) => panic!("{error}"),
         }
     }
     match view.scan(&chunk(0), usize::MAX) {

@@ -3,6 +3,7 @@
 //! - `fixture`: a store that can be opened, crashed and looked into.
 //! - `tablet`: transactions, views, marks, crashes, replay.
 //! - `transfer`: checkpoints, arrival, install, removal.
+//! - `fork`: a group that is made from another one.
 //! - `erased`: keys that were deleted go from the disk; RocksDB only.
 //! - `damage`: flipped bytes, lost pointers and half-made directories; RocksDB only.
 #![expect(
@@ -14,5 +15,6 @@
 mod damage;
 mod erased;
 mod fixture;
+mod fork;
 mod tablet;
 mod transfer;

@@ -149,10 +149,7 @@ impl Plan {
     pub(in crate::sim) fn first_nodes(&self, all: &[(NodeId, NodeAddress)]) -> Vec<FirstNodes> {
         let of = |region| FirstNodes {
             region,
-            record: RegionRecord {
-                name: self.name_of(region),
-                shards: self.shards,
-            },
+            record: RegionRecord::new(self.name_of(region), self.shards),
             nodes: all
                 .iter()
                 .filter(|(node, _)| self.region_of(*node) == region)

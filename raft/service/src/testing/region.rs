@@ -226,10 +226,7 @@ impl FakeRegion {
         meta.apply(MetaCommand::Bootstrap {
             cluster: [1; 16],
             region,
-            record: meta::RegionRecord {
-                name: "fake".to_owned(),
-                shards,
-            },
+            record: meta::RegionRecord::new("fake", shards),
             nodes: (1..=nodes)
                 .map(|node| (NodeId(node), meta::NodeAddress::default()))
                 .collect(),

@@ -95,7 +95,7 @@ impl FakeRegions {
         let made = REGIONS.into_iter().map(|region| {
             let nodes = vec![(node_of(region), NodeAddress::default())];
             let (name, shards) = (name_of(region), SHARDS);
-            let record = RegionRecord { name, shards };
+            let record = RegionRecord::new(name, shards);
             match region {
                 EU => MetaCommand::Bootstrap {
                     cluster: [1; 16],

@@ -129,6 +129,8 @@ pub enum MetaCommand {
     Phase(super::PhaseCommand),
     /// Replaces the state of the scheduled backups. Since [`Format::BACKUP_SERVICE`].
     SetBackupSchedule(super::ScheduleState),
+    /// Advances the splits of a region's shards. Since [`Format::SPLITS`].
+    Split(RegionId, super::SplitCommand),
 }
 
 impl MetaCommand {
@@ -157,6 +159,7 @@ impl MetaCommand {
             Self::ConfirmCopies(_) | Self::AddOutages(..) | Self::Records(_) | Self::Phase(_) => {
                 Format::RECORD_GROUPS
             }
+            Self::Split(..) => Format::SPLITS,
             Self::SetBackupSchedule(_) => Format::BACKUP_SERVICE,
         }
     }

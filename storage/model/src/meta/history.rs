@@ -297,10 +297,7 @@ mod tests {
         let bootstrap = MetaCommand::Bootstrap {
             cluster: [1; 16],
             region: RegionId::FIRST,
-            record: RegionRecord {
-                name: "eu".to_owned(),
-                shards: 1,
-            },
+            record: RegionRecord::new("eu", 1),
             nodes: vec![(NodeId(1), NodeAddress::default())],
         };
         let entry = |format: Format, minutes, command: Option<MetaCommand>| MetaEntry {

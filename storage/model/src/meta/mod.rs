@@ -18,6 +18,7 @@ mod region_removal;
 mod region_settings;
 mod region_state;
 mod removal;
+mod splits;
 pub mod subscriptions;
 mod target;
 pub mod tenants;
@@ -33,6 +34,7 @@ pub use region_settings::{REPLICA_CHOICES, RegionSettings};
 pub use region_state::{
     LEASE_DURATION, LOSS_TIMEOUT, Loss, RENEW_INTERVAL, RegionCommand, RegionState,
 };
+pub use splits::{RegionSplits, SplitCommand, SplitProgress};
 pub use target::GroupTarget;
 pub use tenants::{TenantChange, TenantCommand};
 
@@ -144,12 +146,14 @@ pub struct NodeRecord {
     pub role: NodeRole,
 }
 
-/// A region. The number of its shards never changes.
+/// A region.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct RegionRecord {
     /// Its name.
     pub name: String,
-    /// The number of its shards.
+    /// The splits of its shards. Since format 15.
+    pub splits: Added<RegionSplits>,
+    /// The number of its shards, which each split raises.
     pub shards: u16,
 }
 
@@ -302,6 +306,7 @@ impl MetaState {
             MetaCommand::AddOutages(month, new) => outages::add(state, *month, new)?,
             MetaCommand::Phase(command) => self.change_phase(state, command)?,
             MetaCommand::SetBackupSchedule(next) => next.store(state)?,
+            MetaCommand::Split(region, command) => self.change_splits(state, *region, *command)?,
             MetaCommand::CancelLeave { node } => self.cancel_leave(*node),
             MetaCommand::SetTargets(targets) => self.set_targets(state, targets),
             MetaCommand::Drain { node, retire } => self.drain(*node, *retire),
@@ -373,7 +378,7 @@ impl MetaState {
         }
         match self.regions.get(&region) {
             // A retry.
-            Some(known) if known == record => return Ok(MetaOutcome::Done),
+            Some(known) if known.as_founded() == *record => return Ok(MetaOutcome::Done),
             Some(_) => return Err("another region has this number"),
             None => {}
         }

@@ -98,10 +98,7 @@ mod tests {
         let bootstrap = MetaCommand::Bootstrap {
             cluster: [1; 16],
             region: REGION,
-            record: RegionRecord {
-                name: "one".to_owned(),
-                shards: 1,
-            },
+            record: RegionRecord::new("one", 1),
             nodes: (1..=nodes).map(node).collect(),
         };
         apply(&mut state, Format::OLDEST, bootstrap);

@@ -274,7 +274,7 @@ mod tests {
     fn cluster() -> MetaState {
         let record = |number| {
             let name = format!("{number}");
-            (region(number), RegionRecord { name, shards: 2 })
+            (region(number), RegionRecord::new(name, 2))
         };
         MetaState {
             regions: [1, 2, 3].map(record).into(),

@@ -21,10 +21,7 @@ pub(super) fn cluster() -> MemoryState {
     let bootstrap = MetaCommand::Bootstrap {
         cluster: [1; 16],
         region: RegionId::new(1).unwrap(),
-        record: RegionRecord {
-            name: "one".to_owned(),
-            shards: 1,
-        },
+        record: RegionRecord::new("one", 1),
         nodes: nodes.into(),
     };
     apply(&mut state, Format::OLDEST, bootstrap);

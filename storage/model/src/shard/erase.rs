@@ -160,7 +160,7 @@ pub(super) fn count_repeated_erasure(
 }
 
 /// Removes everything of a session but its record.
-fn destroy(
+pub(super) fn destroy(
     state: &mut impl StateWrite,
     key: SessionKey,
     record: Option<Record>,

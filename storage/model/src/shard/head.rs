@@ -2,6 +2,7 @@
 
 use bincode::{Decode, Encode};
 
+use super::split::SplitState;
 use super::{Outcome, Record, RequestTag};
 use crate::codec;
 use crate::id::SessionKey;
@@ -15,6 +16,8 @@ const MAX_CANCELLED: usize = 256;
 /// The shard's log time and counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct ShardHead {
+    /// The shard's slots since a split, and its part in one that is under way. Since format 15.
+    pub split: Added<SplitState>,
     /// Never goes back.
     pub log_time: UnixMillis,
     /// Whether the shard takes no session any more, because its region leaves. Since format 15.

@@ -41,6 +41,7 @@
 //! | `encryption_keys.rs` | `TenantKey`, `RewrapKeys`: encryption keys of tenants and sessions |
 //! | `replication/` | `Replicate`: copies in other regions, and the loss of a region |
 //! | `records/` | `Records`: moves of a tenant's own records, and the guard of their commands |
+//! | `split/` | `Split`: divides the shard in two, and keeps each half to its own slots |
 //! | `erase.rs` | `Erase`, `Undelete`, `Restore` |
 //!
 //! The crate's header lists the invariants S-1 to S-7.
@@ -86,6 +87,7 @@ mod revision;
 mod session_events;
 mod sessions_elsewhere;
 mod sharing;
+pub mod split;
 mod stored_counter;
 mod sweep;
 mod tenant_counters;
@@ -370,6 +372,8 @@ pub enum Command {
     Records(Box<records::RecordStep>),
     /// Replaces a delta by its whole body. Since format 15.
     ExpandDelta(ExpandDelta),
+    /// A step of a split. It is applied after the other commands of its entry. Since format 15.
+    Split(split::SplitStep),
 }
 
 /// The results of one log entry.
@@ -381,6 +385,8 @@ pub struct Applied {
     pub events: Vec<Event>,
     /// The tenants whose ledgers in this shard may have new events for the usage sink.
     pub active_tenants: BTreeSet<TenantId>,
+    /// The new shard, if the entry has split this one. Its state must be made before the next entry is applied.
+    pub child: Option<split::Child>,
 }
 
 /// Applies one log entry. The same state and entry give the same state, outcomes and events on every replica.
@@ -390,15 +396,34 @@ pub struct Applied {
 pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied, StateError> {
     let format = Format::of_apply_version(entry.apply_version);
     let state = &mut StateWithFormat { state, format };
-    let mut before = head::advance(state, entry.log_time)?;
+    let head = head::advance(state, entry.log_time)?;
+    let now = head.log_time;
+    let mut own = split::OwnState::new(state, &head.split);
+    let mut applied = apply_commands(&mut own, &entry.commands, head)?;
+    own.finish()?;
+    for (command, outcome) in entry.commands.iter().zip(&mut applied.outcomes) {
+        if let Command::Split(step) = command {
+            *outcome = step.apply(state, now, &mut applied.child)?;
+        }
+    }
+    Ok(applied)
+}
+
+fn apply_commands(
+    state: &mut impl StateWrite,
+    commands: &[Command],
+    mut before: ShardHead,
+) -> Result<Applied, StateError> {
     let now = before.log_time;
     let mut applied = Applied::default();
     let mut totals = write_totals::WriteTotals::default();
-    for command in &entry.commands {
+    for command in commands {
         if !matches!(command, Command::Update { .. } | Command::Touch(_)) {
             totals.store(state)?;
         }
         let outcome = match command {
+            _ if before.split.refuses(command) => Outcome::Rejected(Rejection::OtherShard),
+            Command::Split(_) => Outcome::Done { changed: 0 },
             Command::Create { .. }
             | Command::Undelete { .. }
             | Command::Restore(..)

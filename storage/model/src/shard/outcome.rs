@@ -103,6 +103,8 @@ pub enum Rejection {
     RecordsMoved(Option<crate::id::GroupId>),
     /// The shard takes no session, because its region leaves the cluster. Since format 15.
     Sealed,
+    /// A split has given the command's slot to another shard. Since format 15.
+    OtherShard,
 }
 
 /// A committed change of a session, for its watches.

@@ -36,7 +36,7 @@ pub struct SessionsElsewhere {
     pub count: ElsewhereCount,
     /// The undeletions in progress, each with the log time at which it is over at the latest.
     pub reserved: BTreeMap<SessionId, UnixMillis>,
-    /// The number of reservations that have ended.
+    /// The number of reservations that have ended, and of sessions that splits have left in another shard.
     pub released: u64,
 }
 
@@ -47,6 +47,12 @@ impl SessionsElsewhere {
     /// When the state cannot be read.
     pub fn load(state: &impl StateRead, tenant: TenantId) -> Result<Self, StateError> {
         Ok(state::load(state, &Key::SessionsElsewhere(tenant))?.unwrap_or_default())
+    }
+
+    /// Adds sessions that a count which has begun may lack.
+    pub(super) const fn add(&mut self, sessions: u64) {
+        self.count.sessions = self.count.sessions.saturating_add(sessions);
+        self.released = self.released.saturating_add(sessions);
     }
 }
 
@@ -117,8 +123,7 @@ impl ElsewhereStep {
             }
             Self::Release(session) => {
                 if known.reserved.remove(&session).is_some() {
-                    known.count.sessions = known.count.sessions.saturating_add(1);
-                    known.released = known.released.saturating_add(1);
+                    known.add(1);
                 }
             }
         }

@@ -134,6 +134,13 @@ impl TenantCounters {
         self.bytes = self.bytes.saturating_add(bytes);
     }
 
+    /// Takes off the sessions that a split gives to a new shard, and returns the counters of that shard.
+    pub(super) fn split_off(&mut self, live: u64, bytes: u64) -> Self {
+        self.live = self.live.saturating_sub(live);
+        self.bytes = self.bytes.saturating_sub(bytes);
+        Self { live, bytes, day: self.day, ..Self::default() }
+    }
+
     /// Counts a session that moved here or was taken over.
     pub(super) const fn count_move(&mut self) {
         self.moved = self.moved.saturating_add(1);

@@ -34,6 +34,7 @@ impl Command {
             Self::Delete { .. }
             | Self::Touch(_)
             | Self::Sweep
+            | Self::Split(_)
             | Self::Activate { .. }
             | Self::Correct { .. }
             | Self::SinkAcknowledged { .. }

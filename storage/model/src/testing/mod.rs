@@ -12,6 +12,7 @@ use std::mem::discriminant;
 use bytes::Bytes;
 
 use crate::id::TenantId;
+use crate::shard::split::{Child, is_inherited};
 use crate::state::{Key, StateError, StateRead, StateWrite};
 use crate::tagged::Added;
 use crate::tenant::{ApiKey, KeyId, Role};
@@ -41,6 +42,17 @@ pub fn api_key(tenant: TenantId) -> ApiKey {
 /// A group's state in a sorted map.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemoryState(pub BTreeMap<Key, Bytes>);
+
+impl MemoryState {
+    /// The state of the child that the last entry has split off.
+    #[must_use]
+    pub fn fork(&self, child: &Child) -> Self {
+        let mut rows = self.0.clone();
+        rows.retain(|key, _| is_inherited(key));
+        rows.extend(child.rows.iter().cloned());
+        Self(rows)
+    }
+}
 
 impl StateRead for MemoryState {
     fn get(&self, key: &Key) -> Result<Option<Bytes>, StateError> {

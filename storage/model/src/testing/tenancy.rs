@@ -69,10 +69,7 @@ impl MemoryTenancy {
         let bootstrap = MetaCommand::Bootstrap {
             cluster: [1; 16],
             region: RegionId::new(0).expect("in range"),
-            record: RegionRecord {
-                name: "memory".to_owned(),
-                shards: 1,
-            },
+            record: RegionRecord::new("memory", 1),
             nodes: vec![(NodeId(1), NodeAddress::default())],
         };
         let made = state.change(clock.now(), bootstrap);

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use crate::error::TabletError;
 use crate::snapshot::directory::Directory;
 use crate::snapshot::{Snapshot, SnapshotManifest, SnapshotReceiver, StoreKind};
-use crate::state::Tablet;
+use crate::state::{Fork, Tablet};
 
 /// The files of a new checkpoint, before it is a snapshot.
 #[derive(Debug)]
@@ -38,6 +38,9 @@ pub(crate) trait GroupStorage: Send + Sync + std::fmt::Debug {
     fn tablet(&self) -> Arc<dyn Tablet>;
     /// Creates a cheap point-in-time copy of the current tablet.
     fn checkpoint(&self) -> Result<PendingSnapshot, TabletError>;
+    /// Creates the storage of another group from the current tablet, unless that group has one.
+    fn fork(&self, fork: &Fork) -> Result<bool, TabletError>;
+
     /// Returns the current tablet as the disk has it, past all caches. One at a time.
     fn uncached_copy(&self) -> Result<Arc<dyn Tablet>, TabletError> {
         Ok(self.tablet())
@@ -172,6 +175,17 @@ impl TabletStore {
             store: Arc::clone(&self.0),
             draft: Some(self.0.home.checkpoint()?),
         })
+    }
+
+    /// Creates the store of another group from the current tablet, for the cost of a flush: files are hard-linked. It is
+    /// durable, and a crash leaves all of it or none. Returns `false` if that group has a store, which stays as it is.
+    ///
+    /// # Errors
+    /// When it cannot be written. On a full disk, try again later.
+    pub fn fork(&self, fork: &Fork) -> Result<bool, TabletError> {
+        self.0.check()?;
+        let _no_install = self.0.replacing.lock();
+        self.0.home.fork(fork)
     }
 
     /// Rewrites the current tablet ([`Tablet::compact`]) and replaces its snapshot, which would keep the old files.

@@ -26,10 +26,7 @@ fn cluster(now: UnixMillis) -> MemoryState {
     let bootstrap = MetaCommand::Bootstrap {
         cluster: [1; 16],
         region: RegionId::new(1).expect("in range"),
-        record: RegionRecord {
-            name: "eu".to_owned(),
-            shards: 6,
-        },
+        record: RegionRecord::new("eu", 6),
         nodes: vec![(NodeId(1), NodeAddress::default())],
     };
     assert_eq!(entry(&mut state, now, bootstrap), MetaOutcome::Done);
@@ -222,10 +219,7 @@ fn a_tenant_with_copies_keeps_a_second_region() {
     let mut state = cluster(now);
     let mut meta = MetaState::load(&state).expect("reads");
     let [eu, us] = [1, 2].map(|number| RegionId::new(number).expect("in range"));
-    let record = RegionRecord {
-        name: "us".to_owned(),
-        shards: 6,
-    };
+    let record = RegionRecord::new("us", 6);
     meta.regions.insert(us, record);
     state.put(Key::Meta, codec::encode(&meta));
     let MetaOutcome::Tenant(id) = make(&mut state, now, 1, "acme") else {

@@ -73,7 +73,7 @@ pub fn feed_entries(
 }
 
 /// Changes a tenant's counts. If no session is left, they are removed together with `sent_to`.
-pub(super) fn edit_counts(
+pub(in crate::shard) fn edit_counts(
     state: &mut impl StateWrite,
     tenant: TenantId,
     change: impl FnOnce(&mut ReplicationCounts),

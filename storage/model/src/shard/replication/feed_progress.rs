@@ -5,6 +5,7 @@ use bincode::{Decode, Encode};
 
 use crate::codec;
 use crate::id::{GroupId, RegionId, ShardId};
+use crate::placement::Split;
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
 use crate::time::UnixMillis;
 
@@ -58,6 +59,16 @@ pub fn followed_shards(state: &impl StateRead) -> Result<Vec<(GroupId, FeedProgr
         found.push((GroupId::Shard(region, shard), codec::decode(&value)?));
     }
     Ok(found)
+}
+
+/// Gives each child without a progress that of its parent. A child continues its parent's numbers.
+pub(super) fn inherit(state: &mut impl StateWrite, region: RegionId, splits: &[Split]) -> Result<u32, StateError> {
+    for split in splits {
+        if state.get(&Key::FeedProgress(region, split.child))?.is_none() {
+            FeedProgress::load(state, region, split.parent)?.put(state, region, split.child);
+        }
+    }
+    Ok(0)
 }
 
 /// Notes that the copies that were not in this round were removed.

@@ -48,12 +48,13 @@ pub(super) use conflict::{
     remove_key_unless_pending,
 };
 pub(super) use failover::{add_lost_branch, has_unmerged_branch, is_any_region_away};
-pub(super) use feed::{append_to_feed, enter_feed, leave_feed, refresh_position, update_counts};
+pub(super) use feed::{append_to_feed, edit_counts, enter_feed, leave_feed, refresh_position, update_counts};
 pub(super) use follow::{keep_as_replica, keep_if_on_lost_branch, remove_replica, replace_by_live};
 
 use bincode::{Decode, Encode};
 
 use crate::id::{RegionId, SessionKey, ShardId, TenantId};
+use crate::placement::Split;
 use crate::shard::{Event, Outcome, sweep};
 use crate::state::{StateError, StateWrite};
 use crate::tenant::replication::ReplicationKind;
@@ -88,6 +89,9 @@ pub enum ReplicationStep {
     SweepIsolated,
     /// Restores a session from a backup over what the shard has. Since format 15.
     Replace(Box<Replacement>),
+    /// Gives the children of these splits in another region the [`FeedProgress`] of their parents, unless they have
+    /// one. It comes before any batch that was made after the splits. Since format 15.
+    InheritProgress(RegionId, Vec<Split>),
 }
 
 impl ReplicationStep {
@@ -99,6 +103,7 @@ impl ReplicationStep {
                 key.len().saturating_mul(24)
             }
             Self::RoundCleared(..)
+            | Self::InheritProgress(..)
             | Self::SentToRegions(..)
             | Self::Degraded(_)
             | Self::SweepIsolated => 0,
@@ -128,6 +133,7 @@ impl ReplicationStep {
             Self::RoundCleared(shard, round) => {
                 feed_progress::round_cleared(state, shard.0, shard.1, *round)?
             }
+            Self::InheritProgress(region, splits) => feed_progress::inherit(state, *region, splits)?,
             Self::Failover(step) => return step.apply(state, now, events),
             Self::Replace(replacement) => return replacement.apply(state, now, events),
             Self::SweepIsolated => return sweep::apply(state, now, true, events),

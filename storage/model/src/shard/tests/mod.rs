@@ -23,6 +23,7 @@ mod revisions;
 mod session_events;
 mod sessions_elsewhere;
 mod sharing;
+mod split;
 mod three_regions;
 mod versions;
 mod webhook_queues;
@@ -130,6 +131,7 @@ impl Shard {
         session_events::assert_consistent(&self.state);
         replication::assert_consistent(&self.state);
         retained::assert_consistent(&self.state);
+        self.assert_splits_whole();
         applied.outcomes.pop().expect("one outcome for one command")
     }
 

@@ -129,6 +129,11 @@ pub(super) fn plain_bytes(older: &[Listed]) -> u64 {
     lengths.fold(0, u64::saturating_add)
 }
 
+/// The bytes of a record's list that count for the tenant's budget.
+pub(in crate::shard) fn listed_bytes(live: &Live) -> Result<u64, StateError> {
+    Ok(decode(live)?.map_or(0, |older| plain_bytes(&older)))
+}
+
 /// What becomes of a row that is too early.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum EarlyRows {
