@@ -16,7 +16,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::types::{LeaderId, Raft};
+use crate::handle::Raft;
+use crate::types::LeaderId;
 
 #[derive(Debug, Default)]
 struct Acked {

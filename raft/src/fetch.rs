@@ -23,11 +23,10 @@ use storage::state::TabletStore;
 
 use crate::message::{self, BadMessage, Reader, Writer};
 use crate::snapshot::{
-    BlockReader, INSTALL_TIMEOUT, SnapshotData, blocking, decline_files, receive_files,
+    BlockReader, INSTALL_TIMEOUT, Snapshot, SnapshotData, blocking, decline_files, receive_files,
     send_missing, stream_error, write_block,
 };
 use crate::transport::ByteStream;
-use crate::types::Snapshot;
 
 /// A request for the state of another replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -18,12 +18,12 @@ use model::time::UnixMillis;
 use spans::{Kind, Span};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::host::DiskSpace;
 use crate::log_time::TimeStatus;
 use crate::proposer::{GroupKind, MetaKind, Proposer, ShardKind};
 use crate::reads::ReadIndexClient;
 use crate::replica::{ReadIndexError, Replica};
 use crate::shard::{BarrierError, ProposeError, ReplicaClosed, ShardGroup};
+use crate::space::DiskSpace;
 use crate::state_machine::SharedView;
 use crate::watch;
 

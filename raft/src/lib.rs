@@ -11,8 +11,9 @@
 //! | [`random`], [`blocking`], [`watch`] | random numbers, blocking work and watched values that simulations repeat |
 //! | `log_store`, `entries`, `state_machine`, `snapshot`, `network`, `replica_server` | openraft's storage and RPCs |
 //! | `fetch` | copies another replica's state to a replica whose state is damaged |
+//! | `space` | the disks' reserve, below which groups refuse writes |
 //! | `format` | the format that the cluster writes, and the note about it in the node's folder |
-//! | `types`, `runtime`, `message`, `kinds` | openraft's type parameters, their encoding, and the numbers of calls between nodes |
+//! | `types`, `handle`, `runtime`, `message`, `kinds` | openraft's type parameters, their encoding, and the numbers of calls between nodes |
 //! | `error`, `metrics`, `traced_entries` | why a host does not start or must end; what is measured; the traces of log entries |
 //!
 //! # Invariants, and the modules that keep them
@@ -34,6 +35,7 @@ pub mod error;
 mod fetch;
 mod format;
 mod group;
+mod handle;
 pub mod host;
 mod kinds;
 mod lease;
@@ -48,6 +50,7 @@ mod replica;
 mod replica_server;
 mod runtime;
 mod snapshot;
+mod space;
 mod state_machine;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -37,10 +37,10 @@ use openraft::raft::{
 use tokio::time::{Instant, sleep_until};
 
 use crate::acks::AckTimes;
-use crate::snapshot::{self, SnapshotData, SnapshotOffer};
+use crate::snapshot::{self, Snapshot, SnapshotData, SnapshotOffer};
 use crate::state_machine::Progress;
 use crate::transport::{Call, CallError, Kind, Lane, Peer, ReplyFuture, StreamOpen, Transport};
-use crate::types::{AppendRequest, AppendResult, LeaderId, RpcError, Snapshot, TypeConfig, Vote};
+use crate::types::{AppendRequest, AppendResult, LeaderId, RpcError, TypeConfig, Vote};
 use crate::{kinds, message};
 
 /// Maximum number of appends to one follower of one group that are sent and not answered.

@@ -23,12 +23,13 @@ use tokio_util::task::TaskTracker;
 use crate::acks::AckTimes;
 use crate::coalesce::Coalesce;
 use crate::copy_pace::CopyPace;
+use crate::handle::Raft;
 use crate::lease::VoteGate;
 use crate::log_time::{LogTime, NodeClocks};
 use crate::sleep::SleepWatch;
 use crate::state_machine::Progress;
 use crate::timing::RaftTimers;
-use crate::types::{LeaderId, LogId, Raft};
+use crate::types::{LeaderId, LogId};
 use crate::watch;
 
 /// Maximum number of probes that are remembered until their index is applied. A probe asks the leader for its read

@@ -21,10 +21,11 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 
 use crate::fetch::{self, FetchRequest};
+use crate::handle::Raft;
 use crate::replica::Replica;
 use crate::snapshot::{self, SnapshotOffer};
 use crate::transport::{ByteStream, Lane, RemoteError, Reply, Request};
-use crate::types::{AppendRequest, Raft};
+use crate::types::AppendRequest;
 use crate::{kinds, message, metrics};
 
 /// Maximum number of appends from one node that wait, and of those in progress. A sender has at most half as many in

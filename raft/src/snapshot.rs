@@ -28,7 +28,10 @@ use tokio::time::{sleep, timeout};
 use crate::copy_pace::CopyPace;
 use crate::message::{self, BadMessage, Reader, Writer};
 use crate::transport::{ByteStream, ByteStreamReader, ByteStreamWriter};
-use crate::types::{Snapshot, SnapshotMeta, TypeConfig, Vote};
+use crate::types::{LeaderId, SnapshotMeta, TypeConfig, Vote};
+
+/// A snapshot and its files.
+pub(crate) type Snapshot = openraft::Snapshot<LeaderId, u64, (), SnapshotData>;
 
 /// How many bytes of a file are read and sent at once.
 const PIECE_BYTES: usize = 256 << 10;

@@ -41,9 +41,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::entries::{Effects, apply_entry};
 use crate::format::ClusterFormat;
 use crate::shard::EventSink;
-use crate::snapshot::{Builder, SnapshotData};
+use crate::snapshot::{Builder, Snapshot, SnapshotData};
 use crate::traced_entries::TracedEntries;
-use crate::types::{Entry, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::{message, watch};
 
 /// Maximum number of entries in one commit.

@@ -36,8 +36,6 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type ErrorSource = openraft::AnyError;
 }
 
-/// openraft's handle of one running replica.
-pub(crate) type Raft = openraft::Raft<TypeConfig, crate::state_machine::StateMachine>;
 /// A leadership: the term and the leader.
 pub(crate) type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
 /// The position of an entry: its leadership and its index.
@@ -55,8 +53,6 @@ pub(crate) type Membership = openraft::Membership<u64, ()>;
 pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, ()>;
 /// The last entry and the membership in a snapshot.
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, ()>;
-/// A snapshot and its files.
-pub(crate) type Snapshot = openraft::Snapshot<LeaderId, u64, (), crate::snapshot::SnapshotData>;
 /// Entries for a follower.
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
 /// A follower's answer to them.

@@ -1,8 +1,8 @@
 //! The top-level modules of a crate do not refer to each other in a cycle, so each can be read without its users.
 //!
 //! A reference is a path that begins at the crate's root, with `crate::` or with enough `super::`. A name that `lib.rs`
-//! imports counts as the module that it comes from. Comments, strings and `#[cfg(test)]` code do not count. Macros are
-//! not expanded, and `*` imports from the root are not followed.
+//! or the `mod.rs` of a subject's folder imports counts as the module that it comes from. Comments, strings and
+//! `#[cfg(test)]` code do not count. Macros are not expanded, and `*` imports from the root are not followed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
@@ -15,6 +15,7 @@ const CRATES: &[(&str, &str)] = &[
     ("node/src", ""),
     ("node/cli/src", ""),
     ("node/environment/src", ""),
+    ("raft/src", "host"),
     (
         "raft/service/src",
         "billing encryption events node regions routing sessions tenancy",
@@ -217,7 +218,7 @@ impl Outline<'_> {
 }
 
 /// The names that the crate's root imports, each with its top-level module.
-fn imports<'a>(root: &[&'a str], folders: &[&str]) -> BTreeMap<&'a str, String> {
+fn imports(root: &[&str], folders: &[&str]) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     for statement in root.split_inclusive(|it| *it == ";") {
         let Some(at) = statement.iter().position(|it| *it == "use") else {
@@ -228,7 +229,7 @@ fn imports<'a>(root: &[&'a str], folders: &[&str]) -> BTreeMap<&'a str, String> 
         };
         for pair in path.windows(2) {
             if pair[0].starts_with(is_word) && matches!(pair[1], "," | "}" | ";") {
-                found.insert(pair[0], first_names(path, folders).remove(0));
+                found.insert(pair[0].to_owned(), first_names(path, folders).remove(0));
             }
         }
     }
@@ -240,7 +241,13 @@ fn graph(folders: &str, read: impl Fn(&str) -> Option<String>) -> Graph {
     let root = read("lib.rs").expect("the crate has a lib.rs");
     let root = without_tests(&tokens(&root));
     let folders: &[&str] = &folders.split_whitespace().collect::<Vec<_>>();
-    let imports = imports(&root, folders);
+    let mut origins = imports(&root, folders);
+    for folder in folders {
+        let text = read(&format!("{folder}/mod.rs")).expect("a folder has a mod.rs");
+        for (name, module) in imports(&without_tests(&tokens(&text)), &[]) {
+            origins.insert(format!("{folder}::{name}"), format!("{folder}::{module}"));
+        }
+    }
     let mut graph = Graph::new();
     let mut files = VecDeque::from([("lib.rs".to_owned(), Vec::new())]);
     while let Some((file, module)) = files.pop_front() {
@@ -251,7 +258,7 @@ fn graph(folders: &str, read: impl Fn(&str) -> Option<String>) -> Graph {
         };
         outline.read(&without_tests(&tokens(&text)), &module);
         for (from, name) in outline.references {
-            let to = imports.get(name.as_str()).unwrap_or(&name);
+            let to = origins.get(&name).unwrap_or(&name);
             if from != *to {
                 let used = graph.entry(from).or_default();
                 used.entry(to.clone()).or_insert_with(|| file.clone());
@@ -373,7 +380,7 @@ fn the_modules_in_a_folder_of_one_subject_count_by_themselves() {
         let files = BTreeMap::from([
             ("lib.rs", "mod a; mod f;"),
             ("a.rs", "use crate::f::b::B;"),
-            ("f/mod.rs", "mod b; mod c;"),
+            ("f/mod.rs", "mod b; mod c; pub use b::B;"),
             ("f/b.rs", "use super::c::C;"),
             ("f/c.rs", code),
         ]);
@@ -387,4 +394,5 @@ fn the_modules_in_a_folder_of_one_subject_count_by_themselves() {
         ["f::b -> f::c -> f::b (f/b.rs, f/c.rs)"]
     );
     assert_eq!(with("use crate::a;").len(), 1);
+    assert_eq!(with("use super::B;"), with("use super::b::B;"));
 }

@@ -12,7 +12,6 @@ use storage::db::StateConfig;
 use storage::disk::{Disk, RealDisk};
 use storage::state::StateEngine;
 
-use super::scrub::ScrubPace;
 use crate::error::StartError;
 use crate::shard::{EventSink, Peers, ServiceHandler, Topology};
 use crate::timing::RaftTimers;
@@ -119,6 +118,24 @@ impl Default for Tuning {
             load_window: Duration::from_mins(5),
             #[cfg(any(test, feature = "testing"))]
             startup_delay: Duration::ZERO,
+        }
+    }
+}
+
+/// The interval and rate of scrubs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScrubPace {
+    /// From the beginning of one pass to that of the next, if it has ended by then.
+    pub every: Duration,
+    /// Bytes read in a second.
+    pub bytes_per_second: u64,
+}
+
+impl Default for ScrubPace {
+    fn default() -> Self {
+        Self {
+            every: Duration::from_hours(24),
+            bytes_per_second: 8 << 20,
         }
     }
 }

@@ -10,8 +10,10 @@ use model::id::GroupId;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::time::Instant;
 
-use super::inner::{Inner, OpenReplica};
-use super::{maintenance, placement};
+use super::group_view::view;
+use super::log_purge;
+use super::peers::PeerTable;
+use super::replicas::{OpenReplica, Replicas};
 use crate::replica::Replica;
 
 /// A log of up to this many bytes is sent as it is.
@@ -35,11 +37,16 @@ struct ShardCopy {
 
 impl Copies {
     /// Whether a shard that this node leads may add a learner now. If not, it should ask again in the next round.
-    pub(super) async fn may_begin(&mut self, inner: &Inner, opened: &OpenReplica) -> bool {
+    pub(super) async fn may_begin(
+        &mut self,
+        replicas: &Replicas,
+        peers: &PeerTable,
+        opened: &OpenReplica,
+    ) -> bool {
         let (replica, now) = (&opened.replica, Instant::now());
         let group = replica.parts.group;
         let last = self.0.filter(|copy| copy.began.elapsed() < PATIENCE);
-        if last.is_some_and(|copy| copy.group != group && is_in_progress(inner, &copy)) {
+        if last.is_some_and(|copy| copy.group != group && is_in_progress(replicas, peers, &copy)) {
             return false;
         }
         let waiting = self
@@ -57,9 +64,9 @@ impl Copies {
         let is_short = replica.parts.log.bytes() <= SHORT_LOG_BYTES;
         let is_taken = taken.map(|id| id.index) >= copy.snapshot;
         if !is_short && is_taken {
-            maintenance::purge(opened, maintenance::KEPT_ENTRIES).await;
+            log_purge::purge(opened, log_purge::KEPT_ENTRIES).await;
         } else if !is_short && copy.began.elapsed() < PATIENCE {
-            maintenance::snapshot(opened).await;
+            log_purge::snapshot(opened).await;
             self.0 = Some(copy);
             return false;
         }
@@ -72,25 +79,25 @@ impl Copies {
     }
 }
 
-fn is_in_progress(inner: &Inner, copy: &ShardCopy) -> bool {
+fn is_in_progress(replicas: &Replicas, peers: &PeerTable, copy: &ShardCopy) -> bool {
     /// A group that waits for its snapshot asks in every round, unless its move was given up.
     const ASKED_WITHIN: Duration = Duration::from_secs(3);
-    let opened = inner.open_replica(copy.group);
+    let opened = replicas.open_replica(copy.group);
     let Some(opened) = opened.filter(|opened| opened.replica.role().is_ready_leader) else {
         return false;
     };
     if copy.snapshot.is_some() {
         return copy.asked.elapsed() < ASKED_WITHIN;
     }
-    is_copying(inner, &opened.replica)
+    is_copying(peers, &opened.replica)
 }
 
 /// Whether this replica leads, and has a learner that answers and has not caught up.
-pub(super) fn is_copying(inner: &Inner, replica: &Replica) -> bool {
+pub(super) fn is_copying(peers: &PeerTable, replica: &Replica) -> bool {
     if !replica.role().is_ready_leader {
         return false;
     }
-    let view = placement::view(inner, replica);
+    let view = view(peers, replica);
     let mut behind = view.learners.difference(&view.caught_up);
     behind.any(|node| view.answering.contains(node))
 }

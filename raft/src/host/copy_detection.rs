@@ -25,8 +25,15 @@ use model::codec;
 use model::id::NodeId;
 use tokio::time::Instant;
 
-use super::inner::Inner;
-use super::{hello, permission, probe};
+use super::cluster_view::ClusterView;
+use super::core_parts::Core;
+use super::hello::{self, Greetings};
+use super::lifecycle::Lifecycle;
+use super::links::Links;
+use super::local_node::LocalNode;
+use super::peers::PeerTable;
+use super::permission;
+use super::probe::Prober;
 use crate::transport::{Call, Protocol, Refusal, RemoteError, Reply, Request};
 use crate::{kinds, node_files};
 
@@ -50,150 +57,173 @@ struct ProcessAgeQuery {
     process_number: u64,
 }
 
-/// Refuses a process that greets as `from` if it is a copy of that node. A restarted node waits for [`ANSWER_TIMEOUT`]
-/// at most, and only while its earlier connections are still open.
-pub(super) async fn refuse_copy(
-    inner: &Arc<Inner>,
-    from: NodeId,
-    protocol: Protocol,
-    greeting: &Bytes,
-) -> Result<(), Refusal> {
-    let Some((hello, _)) = hello::decode(protocol, greeting) else {
-        return Ok(());
-    };
-    let (restart_counter, process_number) = (hello.incarnation, hello.process_number);
-    let files = &inner.node_files;
-    // Without an earlier process there is none to ask. Waiting would also keep the nodes of a new cluster from learning
-    // each other's clocks.
-    if !files.has_accepted(from) || files.is_accepted(from, process_number) {
-        return Ok(());
-    }
-    if files.was_accepted_earlier(from, process_number) {
-        restore(inner, from, restart_counter, process_number);
-        return Ok(());
-    }
-    let runs = is_running(inner, from).await;
-    // Meanwhile, the new process may have been accepted over another connection, and have answered the probe itself.
-    if files.is_accepted(from, process_number) || !runs && !files.is_old_disk(from, restart_counter)
-    {
-        return Ok(());
-    }
-    let accepted_here = files
-        .current_process(from)
-        .map_or(Duration::ZERO, |it| it.1);
-    let asked = connected_stores(inner, from);
-    let accepted_elsewhere = ask(inner, &asked, from, process_number).await;
-    if accepted_elsewhere.is_some_and(|elsewhere| elsewhere > accepted_here) {
-        restore(inner, from, restart_counter, process_number);
-        return Ok(());
-    }
-    if !runs {
-        // Its disk decides (`hello.rs`).
-        return Ok(());
-    }
-    let has_others = inner.other_nodes().iter().any(|node| *node != from);
-    if asked.is_empty() && has_others && accepted_here < KNOWN_TO_ALL_AFTER {
-        let reason =
-            "two nodes use this identity, and no other node can say yet which of them is a copy";
-        return Err(node_files::refusal(from, node_files::UNDECIDED, reason));
-    }
-    let reason = "two nodes use this identity, and the original still answers";
-    Err(node_files::refusal(
-        from,
-        node_files::SHARED_IDENTITY,
-        reason,
-    ))
+/// Tells a restarted peer from a copy of it.
+pub(super) struct CopyDetector {
+    node: Arc<LocalNode>,
+    lifecycle: Arc<Lifecycle>,
+    cluster: Arc<ClusterView>,
+    links: Arc<Links>,
+    peers: Arc<PeerTable>,
+    prober: Arc<Prober>,
+    greetings: Arc<Greetings>,
 }
 
-/// Accepts the process that greets as the original. When the copy that was accepted before greets again, it is refused.
-fn restore(inner: &Arc<Inner>, node: NodeId, restart_counter: u64, process_number: u64) {
-    tracing::warn!(%node, "a copy of this node was accepted: its original is back");
-    inner
-        .node_files
-        .restore_process(node, restart_counter, process_number);
-    hello::replace_process(inner, node);
-}
-
-/// Whether the process of a node that was accepted last still runs. Only open connections count: a new one may already
-/// lead to another process.
-async fn is_running(inner: &Arc<Inner>, node: NodeId) -> bool {
-    let Some(transport) = inner.transport.get() else {
-        return false;
-    };
-    let (dialed, accepted) = (transport.rtt(node).is_some(), transport.has_accepted(node));
-    let answers = async { dialed && probe::is_answering(inner, node, ANSWER_TIMEOUT).await };
-    // A copy may run at an address that this node does not dial.
-    let asks = async { accepted && sends_probe(inner, node).await };
-    match select(pin!(answers), pin!(asks)).await {
-        Either::Left((true, _)) | Either::Right((true, _)) => true,
-        Either::Left((false, asks)) => asks.await,
-        Either::Right((false, answers)) => answers.await,
+impl CopyDetector {
+    pub(super) fn new(core: &Core, prober: &Arc<Prober>, greetings: &Arc<Greetings>) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(&core.node),
+            lifecycle: Arc::clone(&core.lifecycle),
+            cluster: Arc::clone(&core.cluster),
+            links: Arc::clone(&core.links),
+            peers: Arc::clone(&core.peers),
+            prober: Arc::clone(prober),
+            greetings: Arc::clone(greetings),
+        })
     }
-}
 
-/// Whether a node sends another probe, as it does twice a second.
-async fn sends_probe(inner: &Inner, node: NodeId) -> bool {
-    let began = Instant::now();
-    while began.elapsed() < ANSWER_TIMEOUT && inner.pause(CHECK_INTERVAL).await {
-        let asked = inner
-            .peers
-            .lock()
-            .get(&node)
-            .and_then(|peer| peer.last_probe_received);
-        if asked.is_some_and(|asked| asked > began + MAX_DELIVERY_DELAY) {
-            return true;
+    /// Refuses a process that greets as `from` if it is a copy of that node. A restarted node waits for
+    /// [`ANSWER_TIMEOUT`] at most, and only while its earlier connections are still open.
+    pub(super) async fn refuse_copy(
+        &self,
+        from: NodeId,
+        protocol: Protocol,
+        greeting: &Bytes,
+    ) -> Result<(), Refusal> {
+        let Some((hello, _)) = hello::decode(protocol, greeting) else {
+            return Ok(());
+        };
+        let (restart_counter, process_number) = (hello.incarnation, hello.process_number);
+        let files = &self.node.files;
+        // Without an earlier process there is none to ask. Waiting would also keep the nodes of a new cluster from
+        // learning each other's clocks.
+        if !files.has_accepted(from) || files.is_accepted(from, process_number) {
+            return Ok(());
+        }
+        if files.was_accepted_earlier(from, process_number) {
+            self.restore(from, restart_counter, process_number);
+            return Ok(());
+        }
+        let runs = self.is_running(from).await;
+        // Meanwhile, the new process may have been accepted over another connection, and have answered the probe
+        // itself.
+        if files.is_accepted(from, process_number)
+            || !runs && !files.is_old_disk(from, restart_counter)
+        {
+            return Ok(());
+        }
+        let accepted_here = files
+            .current_process(from)
+            .map_or(Duration::ZERO, |it| it.1);
+        let asked = self.connected_stores(from);
+        let accepted_elsewhere = self.ask(&asked, from, process_number).await;
+        if accepted_elsewhere.is_some_and(|elsewhere| elsewhere > accepted_here) {
+            self.restore(from, restart_counter, process_number);
+            return Ok(());
+        }
+        if !runs {
+            // Its disk decides (`hello.rs`).
+            return Ok(());
+        }
+        let has_others = self.cluster.other_nodes().iter().any(|node| *node != from);
+        if asked.is_empty() && has_others && accepted_here < KNOWN_TO_ALL_AFTER {
+            let reason = "two nodes use this identity, and no other node can say yet which of them is a copy";
+            return Err(node_files::refusal(from, node_files::UNDECIDED, reason));
+        }
+        let reason = "two nodes use this identity, and the original still answers";
+        Err(node_files::refusal(
+            from,
+            node_files::SHARED_IDENTITY,
+            reason,
+        ))
+    }
+
+    /// Accepts the process that greets as the original. When the copy that was accepted before greets again, it is
+    /// refused.
+    fn restore(&self, node: NodeId, restart_counter: u64, process_number: u64) {
+        tracing::warn!(%node, "a copy of this node was accepted: its original is back");
+        self.node
+            .files
+            .restore_process(node, restart_counter, process_number);
+        self.greetings.replace_process(node);
+    }
+
+    /// Whether the process of a node that was accepted last still runs. Only open connections count: a new one may
+    /// already lead to another process.
+    async fn is_running(&self, node: NodeId) -> bool {
+        let Some(transport) = self.links.transport_if_set() else {
+            return false;
+        };
+        let (dialed, accepted) = (transport.rtt(node).is_some(), transport.has_accepted(node));
+        let answers = async { dialed && self.prober.is_answering(node, ANSWER_TIMEOUT).await };
+        // A copy may run at an address that this node does not dial.
+        let asks = async { accepted && self.sends_probe(node).await };
+        match select(pin!(answers), pin!(asks)).await {
+            Either::Left((true, _)) | Either::Right((true, _)) => true,
+            Either::Left((false, asks)) => asks.await,
+            Either::Right((false, answers)) => answers.await,
         }
     }
-    false
-}
 
-/// The connected nodes that can say which processes of a node they accept: those that store sessions.
-fn connected_stores(inner: &Inner, of: NodeId) -> Vec<NodeId> {
-    let map = inner.map();
-    let others = inner.other_nodes().into_iter();
-    let others = others.filter(|node| *node != of && permission::stores_sessions(&map, *node));
-    others
-        .filter(|node| inner.transport().rtt(*node).is_some())
-        .collect()
-}
+    /// Whether a node sends another probe, as it does twice a second.
+    async fn sends_probe(&self, node: NodeId) -> bool {
+        let began = Instant::now();
+        while began.elapsed() < ANSWER_TIMEOUT && self.lifecycle.pause(CHECK_INTERVAL).await {
+            let asked = self
+                .peers
+                .lock()
+                .get(&node)
+                .and_then(|peer| peer.last_probe_received);
+            if asked.is_some_and(|asked| asked > began + MAX_DELIVERY_DELAY) {
+                return true;
+            }
+        }
+        false
+    }
 
-/// For how long other nodes have accepted a process: the longest time that one of them names.
-async fn ask(
-    inner: &Inner,
-    asked: &[NodeId],
-    node: NodeId,
-    process_number: u64,
-) -> Option<Duration> {
-    let question = codec::encode(&ProcessAgeQuery {
-        node,
-        process_number,
-    });
-    let answers = asked.iter().map(|other| {
-        let call = Call::control(kinds::PROCESS_AGE, question.clone(), QUERY_TIMEOUT);
-        let peer = inner.transport().peer(*other);
-        async move { peer.call(call).await }
-    });
-    let answers = join_all(answers).await.into_iter().flatten();
-    let ages = answers.filter_map(|answer| codec::decode::<Option<u64>>(&answer).ok()?);
-    ages.max().map(Duration::from_millis)
-}
+    /// The connected nodes that can say which processes of a node they accept: those that store sessions.
+    fn connected_stores(&self, of: NodeId) -> Vec<NodeId> {
+        let map = self.cluster.map();
+        let others = self.cluster.other_nodes().into_iter();
+        let others = others.filter(|node| *node != of && permission::stores_sessions(&map, *node));
+        others
+            .filter(|node| self.links.transport().rtt(*node).is_some())
+            .collect()
+    }
 
-/// Answers for how long this node has accepted a process of another one, in milliseconds; `None` if it does not accept
-/// it.
-pub(super) fn answer_process_age(inner: &Inner, request: &Request, reply: Reply) {
-    let Ok(question) = codec::decode::<ProcessAgeQuery>(&request.body) else {
-        return reply.send(Err(RemoteError::code(kinds::BAD_MESSAGE)));
-    };
-    let known = inner.node_files.current_process(question.node);
-    let known = known.filter(|(process, _)| *process == question.process_number);
-    let millis = known.map(|(_, age)| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-    reply.send(Ok(codec::encode(&millis)));
+    /// For how long other nodes have accepted a process: the longest time that one of them names.
+    async fn ask(&self, asked: &[NodeId], node: NodeId, process_number: u64) -> Option<Duration> {
+        let question = codec::encode(&ProcessAgeQuery {
+            node,
+            process_number,
+        });
+        let answers = asked.iter().map(|other| {
+            let call = Call::control(kinds::PROCESS_AGE, question.clone(), QUERY_TIMEOUT);
+            let peer = self.links.transport().peer(*other);
+            async move { peer.call(call).await }
+        });
+        let answers = join_all(answers).await.into_iter().flatten();
+        let ages = answers.filter_map(|answer| codec::decode::<Option<u64>>(&answer).ok()?);
+        ages.max().map(Duration::from_millis)
+    }
+
+    /// Answers for how long this node has accepted a process of another one, in milliseconds; `None` if it does not
+    /// accept it.
+    pub(super) fn answer_process_age(&self, request: &Request, reply: Reply) {
+        let Ok(question) = codec::decode::<ProcessAgeQuery>(&request.body) else {
+            return reply.send(Err(RemoteError::code(kinds::BAD_MESSAGE)));
+        };
+        let known = self.node.files.current_process(question.node);
+        let known = known.filter(|(process, _)| *process == question.process_number);
+        let millis = known.map(|(_, age)| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+        reply.send(Ok(codec::encode(&millis)));
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::admit;
+    use crate::host::parts::Parts;
+    use crate::host::program::with_program;
     use crate::node_files::Hello;
     use crate::testing::Cluster;
 
@@ -202,37 +232,41 @@ mod tests {
     const THREE: NodeId = NodeId(3);
 
     /// The greeting of a process that runs on a copy of a node's disks.
-    fn greeting_of_copy(original: &Inner, restart_counter: u64, process_number: u64) -> Bytes {
+    fn greeting_of_copy(original: &Parts, restart_counter: u64, process_number: u64) -> Bytes {
         let hello = Hello {
-            cluster: original.map().cluster,
+            cluster: original.core.cluster.map().cluster,
             incarnation: restart_counter,
             process_number,
-            logs: hello::last_indices(original).into_iter().collect(),
+            logs: original.greetings.last_indices().into_iter().collect(),
         };
         let hello = codec::encode(&hello);
-        hello::with_program(Protocol::V2, hello, &hello::program(original))
+        with_program(Protocol::V2, hello, &original.core.node.program())
     }
 
-    async fn greet(inner: &Arc<Inner>, greeting: &Bytes) -> Result<(), Refusal> {
-        refuse_copy(inner, THREE, Protocol::V2, greeting).await?;
-        hello::check(inner, THREE, Protocol::V2, greeting)
+    async fn greet(parts: &Arc<Parts>, greeting: &Bytes) -> Result<(), Refusal> {
+        parts
+            .copy_detector
+            .refuse_copy(THREE, Protocol::V2, greeting)
+            .await?;
+        parts.greetings.check(THREE, Protocol::V2, greeting)
     }
 
-    fn inner(cluster: &Cluster, node: NodeId) -> Arc<Inner> {
-        Arc::clone(&cluster.host(node).inner)
+    fn parts(cluster: &Cluster, node: NodeId) -> Arc<Parts> {
+        Arc::clone(&cluster.host(node).parts)
     }
 
     /// Restarts a peer, which a copy greets before the original reaches it. The original must continue, and the copy
     /// must be refused.
     async fn restart_and_meet_the_copy_first(seed: u64, knows_the_original: bool) {
         let mut cluster = Cluster::started(seed, 3, 1).await;
-        let original = inner(&cluster, THREE);
-        let process_number = original.node_files.process_number();
+        let original = parts(&cluster, THREE);
+        let process_number = original.core.node.files.process_number();
         let is_known = |cluster: &Cluster| {
-            let peers = [PEER, OTHER_PEER].map(|node| inner(cluster, node));
+            let peers = [PEER, OTHER_PEER].map(|node| parts(cluster, node));
             let mut peers = peers.iter();
             peers.all(|peer| {
-                peer.node_files.is_accepted(THREE, process_number) && peer.map().is_bootstrapped()
+                peer.core.node.files.is_accepted(THREE, process_number)
+                    && peer.core.cluster.map().is_bootstrapped()
             })
         };
         cluster.until("the original is known", is_known).await;
@@ -242,18 +276,18 @@ mod tests {
         }
         cluster.net.isolate(THREE, &[PEER]);
         cluster.start(PEER).await.unwrap();
-        let peer = inner(&cluster, PEER);
-        let is_connected = |_: &Cluster| peer.transport().rtt(OTHER_PEER).is_some();
+        let peer = parts(&cluster, PEER);
+        let is_connected = |_: &Cluster| peer.core.links.transport().rtt(OTHER_PEER).is_some();
         cluster
             .until("the other peer is connected", is_connected)
             .await;
-        let copy = greeting_of_copy(&original, original.node_files.incarnation() + 9, 7);
+        let copy = greeting_of_copy(&original, original.core.node.files.incarnation() + 9, 7);
         greet(&peer, &copy).await.expect("it may be the node");
-        assert!(peer.node_files.is_accepted(THREE, 7));
+        assert!(peer.core.node.files.is_accepted(THREE, 7));
         cluster.net.heal_all();
         let is_back = |_: &Cluster| {
-            peer.node_files.is_accepted(THREE, process_number)
-                && peer.transport().rtt(THREE).is_some()
+            peer.core.node.files.is_accepted(THREE, process_number)
+                && peer.core.links.transport().rtt(THREE).is_some()
         };
         cluster.until("the original is back", is_back).await;
         let refusal = greet(&peer, &copy).await.expect_err("it is a copy");
@@ -276,36 +310,43 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_copy_is_refused_while_the_original_answers_and_a_restarted_node_is_not() {
         let mut cluster = Cluster::started(81, 3, 1).await;
-        let [peer, original] = [PEER, THREE].map(|node| inner(&cluster, node));
-        let is_connected = |_: &Cluster| peer.transport().rtt(THREE).is_some();
+        let [peer, original] = [PEER, THREE].map(|node| parts(&cluster, node));
+        let is_connected = |_: &Cluster| peer.core.links.transport().rtt(THREE).is_some();
         let are_connected = |cluster: &Cluster| {
-            let other_peer = peer.transport().rtt(OTHER_PEER);
-            is_connected(cluster) && other_peer.is_some() && peer.map().is_bootstrapped()
+            let other_peer = peer.core.links.transport().rtt(OTHER_PEER);
+            is_connected(cluster)
+                && other_peer.is_some()
+                && peer.core.cluster.map().is_bootstrapped()
         };
         cluster
             .until("the nodes are connected", are_connected)
             .await;
         // A copy that was made just now, and an old one.
-        for restart_counter in [original.node_files.incarnation() + 9, 1] {
+        for restart_counter in [original.core.node.files.incarnation() + 9, 1] {
             let refusal = greet(&peer, &greeting_of_copy(&original, restart_counter, 7)).await;
             let refusal = refusal.expect_err("the original still answers");
             assert_eq!(refusal.code, node_files::SHARED_IDENTITY, "{refusal}");
             assert!(node_files::is_final_for(&refusal, THREE));
         }
-        let rebuilt = admit::check_rebuild(&peer, THREE, model::id::RequestId([1; 16])).await;
+        let rebuilt = peer
+            .admissions
+            .check_rebuild(THREE, model::id::RequestId([1; 16]))
+            .await;
         assert!(
             rebuilt.is_err(),
             "a copy must not take the original's place"
         );
         assert!(
-            peer.node_files
-                .is_accepted(THREE, original.node_files.process_number())
+            peer.core
+                .node
+                .files
+                .is_accepted(THREE, original.core.node.files.process_number())
         );
         // A node that was killed: its connections have not timed out when it is back.
         cluster.isolate(THREE);
         assert!(is_connected(&cluster));
         let began = Instant::now();
-        let greeting = greeting_of_copy(&original, original.node_files.incarnation() + 9, 8);
+        let greeting = greeting_of_copy(&original, original.core.node.files.incarnation() + 9, 8);
         greet(&peer, &greeting)
             .await
             .expect("the node has restarted");
@@ -317,18 +358,20 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_start_of_a_peer_is_on_disk_at_once() {
         let mut cluster = Cluster::started(87, 3, 1).await;
-        let [peer, before] = [PEER, THREE].map(|node| inner(&cluster, node));
+        let [peer, before] = [PEER, THREE].map(|node| parts(&cluster, node));
         let is_met = |_: &Cluster| {
-            peer.node_files
-                .is_accepted(THREE, before.node_files.process_number())
+            peer.core
+                .node
+                .files
+                .is_accepted(THREE, before.core.node.files.process_number())
         };
         cluster.until("the node is known", is_met).await;
         cluster.isolate(THREE);
-        peer.node_files.save_peers().unwrap();
+        peer.core.node.files.save_peers().unwrap();
         let on_disk =
             |cluster: &Cluster| node_files::read(&*cluster.own_disk(PEER), "peers").unwrap();
         let earlier = on_disk(&cluster);
-        let greeting = greeting_of_copy(&before, before.node_files.incarnation() + 9, 8);
+        let greeting = greeting_of_copy(&before, before.core.node.files.incarnation() + 9, 8);
         greet(&peer, &greeting)
             .await
             .expect("the node has restarted");

@@ -6,6 +6,7 @@
 //! again, with older versions, unless an operator has changed them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -15,8 +16,10 @@ use model::meta::{MetaCommand, TenantCommand, tenants};
 use model::tenant::{Plan, Plans, Retention};
 use tokio::time::Instant;
 
-use super::inner::Inner;
-use super::probe;
+use super::cluster_view::ClusterView;
+use super::core_parts::Core;
+use super::local_node::LocalNode;
+use super::replicas::Replicas;
 use crate::group::view_of;
 
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,39 +33,57 @@ const RETENTION: Retention = Retention {
     ..Retention::NONE
 };
 
-/// Proposes [`RETENTION`] for each plan that has not been changed since the cluster was created, if this node leads the
-/// meta group. Returns whether nothing is left to do.
-pub(super) async fn propose_retention(inner: &Inner) -> bool {
-    let Some(meta) = inner.meta() else {
-        return true;
-    };
-    let Ok(view) = view_of(&meta.replica) else {
-        return false;
-    };
-    // The default tenant is created together with the cluster, so it shows the cluster's age.
-    let (Ok(plans), Ok(own)) = (Plans::load(&view), tenants::load(&view, TenantId::DEFAULT)) else {
-        return false;
-    };
-    let Some(created) = own.map(|own| own.created) else {
-        return false;
-    };
-    // The group's log time does not count: it stands still while the group has no new entries.
-    let Some(now) = inner.clocks.trusted_median(&probe::all_nodes(inner)) else {
-        return false;
-    };
-    let unchanged: Vec<TenantCommand> = plans.0.iter().filter_map(unchanged).collect();
-    if unchanged.is_empty() || now.since(created) > NEW_CLUSTER_PERIOD {
-        return true;
+/// Changes the plans of a new cluster.
+pub(super) struct FirstPlans {
+    node: Arc<LocalNode>,
+    cluster: Arc<ClusterView>,
+    replicas: Arc<Replicas>,
+}
+
+impl FirstPlans {
+    pub(super) fn new(core: &Core) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(&core.node),
+            cluster: Arc::clone(&core.cluster),
+            replicas: Arc::clone(&core.replicas),
+        })
     }
-    if meta.replica.role().is_ready_leader {
-        let until = Instant::now() + PROPOSE_TIMEOUT;
-        let proposals = unchanged
-            .into_iter()
-            .map(|plan| meta.propose(MetaCommand::Tenants(plan), until));
-        // The next call checks the result.
-        drop(join_all(proposals).await);
+
+    /// Proposes [`RETENTION`] for each plan that has not been changed since the cluster was created, if this node leads
+    /// the meta group. Returns whether nothing is left to do.
+    pub(super) async fn propose_retention(&self) -> bool {
+        let Some(meta) = self.replicas.meta() else {
+            return true;
+        };
+        let Ok(view) = view_of(&meta.replica) else {
+            return false;
+        };
+        // The default tenant is created together with the cluster, so it shows the cluster's age.
+        let (Ok(plans), Ok(own)) = (Plans::load(&view), tenants::load(&view, TenantId::DEFAULT))
+        else {
+            return false;
+        };
+        let Some(created) = own.map(|own| own.created) else {
+            return false;
+        };
+        // The group's log time does not count: it stands still while the group has no new entries.
+        let Some(now) = self.node.clocks.trusted_median(&self.cluster.all_nodes()) else {
+            return false;
+        };
+        let unchanged: Vec<TenantCommand> = plans.0.iter().filter_map(unchanged).collect();
+        if unchanged.is_empty() || now.since(created) > NEW_CLUSTER_PERIOD {
+            return true;
+        }
+        if meta.replica.role().is_ready_leader {
+            let until = Instant::now() + PROPOSE_TIMEOUT;
+            let proposals = unchanged
+                .into_iter()
+                .map(|plan| meta.propose(MetaCommand::Tenants(plan), until));
+            // The next call checks the result.
+            drop(join_all(proposals).await);
+        }
+        false
     }
-    false
 }
 
 /// The command that makes a plan keep older versions, if the plan is as in a new cluster.

@@ -5,6 +5,7 @@
 //! Names and addresses are not compared. Nodes before 0.10.0 do not answer this question, and count as agreeing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
@@ -15,37 +16,112 @@ use model::id::{NodeId, RegionId};
 use model::meta::RegionRecord;
 use model::rebalance::first_meta_voters;
 
-use super::config::FirstNodes;
-use super::inner::Inner;
+use super::cluster_view::ClusterView;
+use super::config::{FirstNodes, HostConfig};
+use super::core_parts::Core;
+use super::links::Links;
+use super::local_node::LocalNode;
 use crate::kinds;
 use crate::transport::{Call, CallError, RemoteError};
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The regions of a new cluster, in order.
-pub(super) fn regions(inner: &Inner) -> Vec<FirstNodes> {
-    let own = FirstNodes {
-        region: inner.region,
-        record: RegionRecord {
-            name: inner.region_name.clone(),
-            shards: inner.shards,
-        },
-        nodes: inner.seed.clone(),
-    };
-    let mut regions = inner.other_regions.clone();
-    regions.push(own);
-    regions.sort_by_key(|first| first.region);
-    regions
+/// The first nodes of a new cluster, as this node is configured.
+pub(super) struct Founders {
+    node: Arc<LocalNode>,
+    cluster: Arc<ClusterView>,
+    links: Arc<Links>,
+    region_name: String,
+}
+
+impl Founders {
+    pub(super) fn new(core: &Core, config: &HostConfig) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(&core.node),
+            cluster: Arc::clone(&core.cluster),
+            links: Arc::clone(&core.links),
+            region_name: config.region_name.clone(),
+        })
+    }
+
+    /// The regions of a new cluster, in order.
+    pub(super) fn regions(&self) -> Vec<FirstNodes> {
+        let own = FirstNodes {
+            region: self.node.region,
+            record: RegionRecord {
+                name: self.region_name.clone(),
+                shards: self.cluster.shards,
+            },
+            nodes: self.cluster.seed.clone(),
+        };
+        let mut regions = self.cluster.other_regions.clone();
+        regions.push(own);
+        regions.sort_by_key(|first| first.region);
+        regions
+    }
+
+    /// The first voters of the meta group.
+    pub(super) fn meta_voters(&self) -> Vec<NodeId> {
+        let nodes: Vec<_> = self.regions().iter().map(ids).collect();
+        first_meta_voters(&nodes)
+    }
+
+    /// What this node is configured to create.
+    fn configured(&self) -> Founding {
+        let regions = self.regions();
+        let nodes = |first: &FirstNodes| (first.region, ids(first).into_iter().collect());
+        let shards = |first: &FirstNodes| (first.region, first.record.shards);
+        Founding {
+            shards: regions.iter().map(shards).collect(),
+            nodes: regions.iter().map(nodes).collect(),
+            meta_voters: self.meta_voters().into_iter().collect(),
+        }
+    }
+
+    /// The answer to [`kinds::FOUNDING`]. Once the cluster exists, the configuration does not count any more.
+    pub(super) fn answer(&self) -> Bytes {
+        codec::encode(&self.is_founding().then(|| self.configured()))
+    }
+
+    fn is_founding(&self) -> bool {
+        self.node.is_new && !self.cluster.map().is_bootstrapped()
+    }
+
+    /// Asks all other first nodes.
+    pub(super) async fn compare(&self) -> Agreement {
+        if !self.is_founding() {
+            return Agreement::Reached;
+        }
+        let own = &self.configured();
+        let ask = |node: NodeId| async move {
+            let call = Call::control(kinds::FOUNDING, Bytes::new(), QUERY_TIMEOUT);
+            match self.links.transport().peer(node).call(call).await {
+                Ok(answer) => match codec::decode::<Option<Founding>>(&answer) {
+                    Ok(other) => other
+                        .and_then(|other| own.difference(node, &other))
+                        .map_or(Agreement::Reached, Agreement::Refused),
+                    Err(_malformed) => Agreement::Pending,
+                },
+                Err(CallError::Remote(error)) if error.code == RemoteError::NO_KIND => {
+                    Agreement::Reached
+                }
+                Err(_no_answer) => Agreement::Pending,
+            }
+        };
+        let mut all = Agreement::Reached;
+        for agreement in join_all(self.cluster.other_nodes().into_iter().map(ask)).await {
+            match agreement {
+                Agreement::Reached => {}
+                Agreement::Pending => all = Agreement::Pending,
+                Agreement::Refused(_) => return agreement,
+            }
+        }
+        all
+    }
 }
 
 fn ids(first: &FirstNodes) -> Vec<NodeId> {
     first.nodes.iter().map(|(node, _)| *node).collect()
-}
-
-/// The first voters of the meta group.
-pub(super) fn meta_voters(inner: &Inner) -> Vec<NodeId> {
-    let nodes: Vec<_> = regions(inner).iter().map(ids).collect();
-    first_meta_voters(&nodes)
 }
 
 /// What a node is configured to create.
@@ -57,17 +133,6 @@ struct Founding {
 }
 
 impl Founding {
-    fn of(inner: &Inner) -> Self {
-        let regions = regions(inner);
-        let nodes = |first: &FirstNodes| (first.region, ids(first).into_iter().collect());
-        let shards = |first: &FirstNodes| (first.region, first.record.shards);
-        Self {
-            shards: regions.iter().map(shards).collect(),
-            nodes: regions.iter().map(nodes).collect(),
-            meta_voters: meta_voters(inner).into_iter().collect(),
-        }
-    }
-
     /// How the configuration of `node` differs from this one, and what to correct.
     fn difference(&self, node: NodeId, other: &Self) -> Option<String> {
         if self.nodes != other.nodes {
@@ -100,15 +165,6 @@ impl Founding {
     }
 }
 
-/// The answer to [`kinds::FOUNDING`]. Once the cluster exists, the configuration does not count any more.
-pub(super) fn answer(inner: &Inner) -> Bytes {
-    codec::encode(&is_founding(inner).then(|| Founding::of(inner)))
-}
-
-fn is_founding(inner: &Inner) -> bool {
-    inner.is_new && !inner.map().is_bootstrapped()
-}
-
 /// What the other first nodes say to this node's configuration.
 pub(super) enum Agreement {
     /// All agree, or the cluster exists.
@@ -117,36 +173,4 @@ pub(super) enum Agreement {
     Pending,
     /// A node would create another cluster, as the text says.
     Refused(String),
-}
-
-/// Asks all other first nodes.
-pub(super) async fn compare(inner: &Inner) -> Agreement {
-    if !is_founding(inner) {
-        return Agreement::Reached;
-    }
-    let own = &Founding::of(inner);
-    let ask = |node: NodeId| async move {
-        let call = Call::control(kinds::FOUNDING, Bytes::new(), QUERY_TIMEOUT);
-        match inner.transport().peer(node).call(call).await {
-            Ok(answer) => match codec::decode::<Option<Founding>>(&answer) {
-                Ok(other) => other
-                    .and_then(|other| own.difference(node, &other))
-                    .map_or(Agreement::Reached, Agreement::Refused),
-                Err(_malformed) => Agreement::Pending,
-            },
-            Err(CallError::Remote(error)) if error.code == RemoteError::NO_KIND => {
-                Agreement::Reached
-            }
-            Err(_no_answer) => Agreement::Pending,
-        }
-    };
-    let mut all = Agreement::Reached;
-    for agreement in join_all(inner.other_nodes().into_iter().map(ask)).await {
-        match agreement {
-            Agreement::Reached => {}
-            Agreement::Pending => all = Agreement::Pending,
-            Agreement::Refused(_) => return agreement,
-        }
-    }
-    all
 }

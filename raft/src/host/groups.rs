@@ -1,4 +1,4 @@
-//! Opens and closes this node's replicas.
+//! Starts and closes this node's replicas, and says which ones it should have. `opener.rs` opens their states.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +10,19 @@ use storage::log::GroupLog;
 use storage::state::TabletStore;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::inner::{Inner, OpenReplica, OpenReplicaKind};
-use super::{quarantine, repair};
-use crate::blocking::blocking;
-use crate::error::{Fatal, StartError};
+use super::cluster_view::ClusterView;
+use super::core_parts::Core;
+use super::departures::Departures;
+use super::disks::{Disks, is_unused};
+use super::lifecycle::Lifecycle;
+use super::links::Links;
+use super::local_node::LocalNode;
+use super::replicas::{OpenReplica, OpenReplicaKind, Replicas};
+use super::service_slot::ServiceSlot;
+use crate::copy_pace::CopyPace;
+use crate::error::StartError;
 use crate::group::{MetaReplica, ShardReplica};
+use crate::handle::Raft;
 use crate::lease::VoteGate;
 use crate::log_store::LogStore;
 use crate::network::Network;
@@ -23,7 +31,6 @@ use crate::replica::{self, Replica};
 use crate::replica_server::ReplicaServer;
 use crate::shard::EventSink as _;
 use crate::state_machine::{self, Progress, StateMachine};
-use crate::types::Raft;
 use crate::{message, timing};
 
 /// How long openraft may take to stop a group.
@@ -35,63 +42,302 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two checks whether a replica that returns to this node may campaign.
 const RETURN_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The groups that this node should have open.
-pub(crate) fn wanted(inner: &Inner) -> Vec<GroupId> {
-    let map = inner.map();
-    let mut groups = vec![GroupId::Meta];
-    if map.is_bootstrapped() {
-        let mine = map
-            .replicas
-            .iter()
-            .filter(|(_, nodes)| nodes.contains(&inner.me));
-        groups.extend(
-            mine.map(|(group, _)| *group)
-                .filter(|group| *group != GroupId::Meta),
+/// Starts and closes replicas.
+pub(super) struct Groups {
+    node: Arc<LocalNode>,
+    lifecycle: Arc<Lifecycle>,
+    cluster: Arc<ClusterView>,
+    disks: Arc<Disks>,
+    links: Arc<Links>,
+    service: Arc<ServiceSlot>,
+    replicas: Arc<Replicas>,
+    departures: Arc<Departures>,
+    copy_pace: Arc<CopyPace>,
+}
+
+impl Groups {
+    pub(super) fn new(core: &Core, departures: &Arc<Departures>) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(&core.node),
+            lifecycle: Arc::clone(&core.lifecycle),
+            cluster: Arc::clone(&core.cluster),
+            disks: Arc::clone(&core.disks),
+            links: Arc::clone(&core.links),
+            service: Arc::clone(&core.service),
+            replicas: Arc::clone(&core.replicas),
+            departures: Arc::clone(departures),
+            copy_pace: Arc::new(CopyPace::new(core.node.tuning.copy_rate)),
+        })
+    }
+
+    /// The groups that this node should have open.
+    pub(super) fn wanted(&self) -> Vec<GroupId> {
+        let map = self.cluster.map();
+        let mut groups = vec![GroupId::Meta];
+        if map.is_bootstrapped() {
+            let mine = map
+                .replicas
+                .iter()
+                .filter(|(_, nodes)| nodes.contains(&self.node.me));
+            groups.extend(
+                mine.map(|(group, _)| *group)
+                    .filter(|group| *group != GroupId::Meta),
+            );
+        } else if self.node.is_new
+            && self
+                .cluster
+                .seed
+                .iter()
+                .any(|(node, _)| *node == self.node.me)
+        {
+            groups.extend(model::placement::all_groups(
+                self.node.region,
+                self.cluster.shards,
+            ));
+        }
+        // Also groups to which a leader has added this node, although the cluster map does not list it there yet.
+        if let Some(log) = &*self.disks.log.lock() {
+            let kept = log
+                .groups()
+                .into_iter()
+                .filter(|raw| !is_unused(&log.group(*raw)));
+            groups.extend(kept.filter_map(GroupId::from_raw));
+        }
+        groups.sort_unstable();
+        groups.dedup();
+        groups
+    }
+
+    /// Whether this node may create a replica of this group for a leader that adds it now: the node stays in the
+    /// cluster, and has no such replica.
+    pub(super) fn may_create(&self, group: GroupId) -> bool {
+        let map = self.cluster.map();
+        let known = match group {
+            GroupId::Meta => false,
+            GroupId::Records(_) => !self.cluster.is_edge(self.node.me),
+            GroupId::Shard(region, shard) => map
+                .regions
+                .get(&region)
+                .is_some_and(|record| shard.0 < record.shards || shard == ShardId::DIRECTORY),
+        };
+        let active = map
+            .nodes
+            .get(&self.node.me)
+            .is_some_and(|me| me.phase != NodePhase::Leaving);
+        let log = self.disks.log.lock();
+        known
+            && active
+            && map.regions_of(group).contains(&self.node.region)
+            && log
+                .as_ref()
+                .is_some_and(|log| is_unused(&log.group(group.to_raw())))
+    }
+
+    /// Creates a replica from its state and its log, and starts it. `watch` starts the task that follows its role.
+    pub(super) async fn start_from_store(
+        self: &Arc<Self>,
+        group: GroupId,
+        store: TabletStore,
+        watch: impl FnOnce(Arc<Replica>),
+    ) -> Result<(), OpenFailure> {
+        let failed = |reason: String| OpenFailure::Failed(StartError::Group { group, reason });
+        let log = self.disks.group_log(group);
+        let log = log.ok_or_else(|| failed("the host stops".to_owned()))?;
+        let departure = self.departures.of(group);
+        if let Some(departure) = departure.filter(|_| is_unused(&log)) {
+            let (term, node) = departure.leadership;
+            let vote = storage::log::Vote {
+                term,
+                node,
+                committed: false,
+            };
+            // A failure shows in the wait below.
+            log.save_vote(vote, Box::new(drop));
+        }
+        // openraft assumes that everything in a log at its start is durable, and acknowledges it. A replica that was
+        // closed a moment ago for a rebuild may have left entries and a vote that are not synced yet.
+        log.wait_durable()
+            .await
+            .map_err(|error| failed(error.to_string()))?;
+        let pace = match group {
+            GroupId::Meta | GroupId::Records(_) => self.node.tuning.meta_timers,
+            GroupId::Shard(..) => self.node.tuning.shard_timers,
+        };
+        let gate = VoteGate::at_start(!is_unused(&log), pace.lease());
+        let may_elect = !gate.is_closed() && departure.is_none() && !self.replicas.is_draining();
+        let config = timing::config(group.to_string(), &pace, may_elect)
+            .map_err(|error| failed(error.to_string()))?;
+        let damaged = |what: String| OpenFailure::Damaged {
+            what,
+            store: Some(store.clone()),
+        };
+        let machine = StateMachine::open(state_machine::Parts {
+            group,
+            store: store.clone(),
+            log: log.clone(),
+            events: Arc::<ServiceSlot>::clone(&self.service),
+            format: Arc::clone(&self.node.format),
+        })
+        .map_err(|error| match error {
+            StateError::Damaged(what) => damaged(what),
+            StateError::Io(_) => OpenFailure::Failed(StartError::State {
+                group,
+                source: Box::new(error),
+            }),
+        })?;
+        if !reaches(&machine, &store, &log) {
+            return Err(damaged("the state ends before its log begins".to_owned()));
+        }
+        let progress = machine.progress();
+        let network = Network::new(self.links.transport().clone(), group, Arc::clone(&progress));
+        let acks = network.acks();
+        let log_store = LogStore::new(
+            log.clone(),
+            Arc::clone(&self.node.format),
+            Arc::clone(&progress.traced),
         );
-    } else if inner.is_new && inner.seed.iter().any(|(node, _)| *node == inner.me) {
-        groups.extend(model::placement::all_groups(inner.region, inner.shards));
+        let raft = Raft::new(
+            self.node.me.0,
+            Arc::new(config),
+            network,
+            log_store,
+            machine,
+        )
+        .await
+        .map_err(|error| match progress.damage() {
+            Some(what) => damaged(what),
+            None => failed(error.to_string()),
+        })?;
+        free_log_space(&raft, &log, &progress).await;
+        let replica = Replica::new(replica::Parts {
+            group,
+            me: self.node.me,
+            raft,
+            progress,
+            acks,
+            store,
+            log,
+            clocks: Arc::clone(&self.node.clocks),
+            sleep: Arc::clone(&self.node.sleep),
+            tasks: self.lifecycle.tasks.clone(),
+            timers: pace,
+            vote_gate: gate,
+            copy_pace: Arc::clone(&self.copy_pace),
+            departed_at: departure.map_or(0, |departure| departure.index),
+        });
+        self.start(replica, watch);
+        Ok(())
     }
-    // Also groups to which a leader has added this node, although the cluster map does not list it there yet.
-    if let Some(log) = &*inner.log.lock() {
-        let kept = log
-            .groups()
-            .into_iter()
-            .filter(|raw| !is_unused(&log.group(*raw)));
-        groups.extend(kept.filter_map(GroupId::from_raw));
+
+    fn start(self: &Arc<Self>, replica: Arc<Replica>, watch: impl FnOnce(Arc<Replica>)) {
+        let group = replica.parts.group;
+        let (raft, time) = (replica.parts.raft.clone(), Arc::clone(&replica.time));
+        let format = Arc::clone(&self.node.format);
+        let traced = Arc::clone(&replica.parts.progress.traced);
+        let kind = match group {
+            GroupId::Meta => {
+                let proposer = Proposer::new();
+                let runner = proposer.clone();
+                self.lifecycle
+                    .tasks
+                    .spawn(async move { runner.run(raft, time, format, traced).await });
+                let replica = Arc::clone(&replica);
+                OpenReplicaKind::Meta(Arc::new(MetaReplica { replica, proposer }))
+            }
+            GroupId::Shard(..) | GroupId::Records(_) => {
+                let proposer = Proposer::new();
+                let runner = proposer.clone();
+                self.lifecycle
+                    .tasks
+                    .spawn(async move { runner.run(raft, time, format, traced).await });
+                OpenReplicaKind::Shard(Arc::new(ShardReplica {
+                    replica: Arc::clone(&replica),
+                    proposer,
+                    reads: Arc::clone(self.links.reads()),
+                    space: Arc::clone(&self.disks.space),
+                }))
+            }
+        };
+        watch(Arc::clone(&replica));
+        if let Some(until) = replica.parts.vote_gate.until() {
+            let (this, replica) = (Arc::clone(self), Arc::clone(&replica));
+            self.lifecycle.tasks.spawn(async move {
+                sleep_until(until).await;
+                while replica.is_returning() {
+                    if replica.is_closed() || !this.lifecycle.pause(RETURN_CHECK_INTERVAL).await {
+                        return;
+                    }
+                }
+                if !this.replicas.is_draining() {
+                    replica.parts.raft.runtime_config().elect(true);
+                }
+            });
+        }
+        let server = ReplicaServer::new(Arc::clone(&replica));
+        let opened = Arc::new(OpenReplica {
+            replica,
+            server,
+            kind,
+        });
+        opened.replica.set_listed(self.is_listed(group));
+        self.replicas.insert(group, opened);
     }
-    groups.sort_unstable();
-    groups.dedup();
-    groups
-}
 
-/// Whether a group's log has neither a vote nor an entry yet.
-pub(super) fn is_unused(log: &GroupLog) -> bool {
-    log.vote().is_none() && log.state().last.is_none()
-}
+    /// Whether the cluster map has a replica of the group on this node. Every node has the meta group and its region's
+    /// directory, and a group that is not on record yet is on all first nodes.
+    pub(super) fn is_listed(&self, group: GroupId) -> bool {
+        let map = self.cluster.map();
+        group == GroupId::Meta
+            || group.is_directory()
+            || (group.is_records() && map.keeps_records(group, self.node.me))
+            || map.replicas.get(&group).map_or_else(
+                || !map.is_dropped(group),
+                |nodes| nodes.contains(&self.node.me),
+            )
+    }
 
-/// Whether this node may create a replica of this group for a leader that adds it now: the node stays in the cluster,
-/// and has no such replica.
-pub(crate) fn may_create(inner: &Inner, group: GroupId) -> bool {
-    let map = inner.map();
-    let known = match group {
-        GroupId::Meta => false,
-        GroupId::Records(_) => !inner.is_edge(inner.me),
-        GroupId::Shard(region, shard) => map
-            .regions
-            .get(&region)
-            .is_some_and(|record| shard.0 < record.shards || shard == ShardId::DIRECTORY),
-    };
-    let active = map
-        .nodes
-        .get(&inner.me)
-        .is_some_and(|me| me.phase != NodePhase::Leaving);
-    let log = inner.log.lock();
-    known
-        && active
-        && map.regions_of(group).contains(&inner.region)
-        && log
-            .as_ref()
-            .is_some_and(|log| is_unused(&log.group(group.to_raw())))
+    /// Takes replicas into service, or out of it, as the cluster map says.
+    pub(super) fn update_listed(&self) {
+        for opened in self.replicas.open_replicas() {
+            let group = opened.replica.parts.group;
+            let listed = self.is_listed(group);
+            if opened.replica.set_listed(listed) && !listed {
+                // Watchers must continue on other nodes.
+                self.service.snapshot_installed(group);
+            }
+        }
+    }
+
+    /// Stops a replica. Its log and state stay. Returns whether it has stopped: then nothing writes to its store any
+    /// more, so another state can be installed there.
+    pub(super) async fn close(&self, group: GroupId) -> bool {
+        let Some(opened) = self.replicas.remove(group) else {
+            return true;
+        };
+        opened.replica.close();
+        match &opened.kind {
+            OpenReplicaKind::Meta(meta) => meta.proposer.close(),
+            OpenReplicaKind::Shard(shard) => shard.proposer.close(),
+        }
+        let began = Instant::now();
+        // In a task of its own: if this future were dropped while openraft waits for its core to end, other callers
+        // that wait for that would panic.
+        let raft = opened.replica.parts.raft.clone();
+        let stopping = self
+            .lifecycle
+            .tasks
+            .spawn(async move { raft.shutdown().await });
+        let until = began + SHUTDOWN_TIMEOUT;
+        let stopped = timeout_at(until, stopping).await;
+        let progress = &opened.replica.parts.progress;
+        progress.close();
+        let ended = timeout_at(until, progress.ended()).await;
+        if !matches!(stopped, Ok(Ok(Ok(())))) || ended.is_err() {
+            tracing::warn!(%group, waited = ?began.elapsed(), "the group did not stop cleanly");
+        }
+        // A group that has failed returns an error here too, but it does nothing any more.
+        stopped.is_ok() && ended.is_ok()
+    }
 }
 
 /// Why a replica was not opened.
@@ -105,81 +351,6 @@ pub(super) enum OpenFailure {
     },
     /// It cannot be opened.
     Failed(StartError),
-}
-
-/// Opens a replica, and starts it. One that is damaged is rebuilt instead, if another node has it too.
-pub(crate) async fn open(inner: &Arc<Inner>, group: GroupId) -> Result<(), StartError> {
-    let _one_at_a_time = inner.opening.lock().await;
-    let stops = || inner.stop.is_cancelled();
-    let is_busy = inner.repairs.has(group) || inner.departures.is_under_way(group);
-    if stops() || is_busy || inner.open_replica(group).is_some() {
-        return Ok(());
-    }
-    let store = open_store(inner, group).await;
-    start_or_repair(inner, group, store).await
-}
-
-/// Opens a replica again that was closed for a departure which does not take place.
-pub(super) async fn reopen(
-    inner: &Arc<Inner>,
-    group: GroupId,
-    store: TabletStore,
-) -> Result<(), StartError> {
-    let _one_at_a_time = inner.opening.lock().await;
-    inner.departures.cancel(group);
-    start_or_repair(inner, group, Ok(store)).await
-}
-
-async fn start_or_repair(
-    inner: &Arc<Inner>,
-    group: GroupId,
-    store: Result<TabletStore, OpenFailure>,
-) -> Result<(), StartError> {
-    let stops = || inner.stop.is_cancelled();
-    let opened = match store {
-        Ok(store) => start_from_store(inner, group, store).await,
-        Err(unopened) => Err(unopened),
-    };
-    inner.startup_stores.remove(group);
-    match opened {
-        Ok(()) => {
-            // A repair that a crash interrupted may have left a quarantined state.
-            quarantine::remove(inner, group);
-            // If the host began to stop before this replica was open, it has not closed it.
-            if stops() {
-                close(inner, group).await;
-            }
-            Ok(())
-        }
-        Err(OpenFailure::Failed(error)) => Err(error),
-        Err(OpenFailure::Damaged { what, store }) => {
-            if repair::start_repair(inner, group, &what, store) {
-                return Ok(());
-            }
-            let source = what.into();
-            Err(StartError::State { group, source })
-        }
-    }
-}
-
-async fn open_store(inner: &Inner, group: GroupId) -> Result<TabletStore, OpenFailure> {
-    if let Some(store) = inner.startup_stores.take(group) {
-        return Ok(store);
-    }
-    let (engine, folder) = (inner.state.clone(), inner.folder.clone());
-    let opened = blocking(move || engine.open(&folder, group.to_raw())).await;
-    let failed = |source: Box<dyn std::error::Error + Send + Sync>| {
-        OpenFailure::Failed(StartError::State { group, source })
-    };
-    opened
-        .map_err(|error| failed(Box::new(error)))?
-        .map_err(|error| match error.is_damage() {
-            true => OpenFailure::Damaged {
-                what: error.to_string(),
-                store: None,
-            },
-            false => failed(Box::new(error)),
-        })
 }
 
 /// Whether a state, or the snapshot from which openraft restores it, reaches to where the log begins. If not, entries
@@ -217,230 +388,4 @@ async fn free_log_space(raft: &Raft, log: &GroupLog, progress: &Progress) {
             tracing::warn!(group = log.id(), %error, "no snapshot: the log stays full");
         }
     }
-}
-
-/// Creates a replica from its state and its log, and starts it.
-pub(super) async fn start_from_store(
-    inner: &Arc<Inner>,
-    group: GroupId,
-    store: TabletStore,
-) -> Result<(), OpenFailure> {
-    let failed = |reason: String| OpenFailure::Failed(StartError::Group { group, reason });
-    let log = inner
-        .log
-        .lock()
-        .as_ref()
-        .map(|log| log.group(group.to_raw()));
-    let log = log.ok_or_else(|| failed("the host stops".to_owned()))?;
-    let departure = inner.departures.of(group);
-    if let Some(departure) = departure.filter(|_| is_unused(&log)) {
-        let (term, node) = departure.leadership;
-        let vote = storage::log::Vote {
-            term,
-            node,
-            committed: false,
-        };
-        // A failure shows in the wait below.
-        log.save_vote(vote, Box::new(drop));
-    }
-    // openraft assumes that everything in a log at its start is durable, and acknowledges it. A replica that was closed
-    // a moment ago for a rebuild may have left entries and a vote that are not synced yet.
-    log.wait_durable()
-        .await
-        .map_err(|error| failed(error.to_string()))?;
-    let pace = match group {
-        GroupId::Meta | GroupId::Records(_) => inner.tuning.meta_timers,
-        GroupId::Shard(..) => inner.tuning.shard_timers,
-    };
-    let gate = VoteGate::at_start(!is_unused(&log), pace.lease());
-    let may_elect = !gate.is_closed() && departure.is_none() && !inner.is_draining();
-    let config = timing::config(group.to_string(), &pace, may_elect)
-        .map_err(|error| failed(error.to_string()))?;
-    let damaged = |what: String| OpenFailure::Damaged {
-        what,
-        store: Some(store.clone()),
-    };
-    let machine = StateMachine::open(state_machine::Parts {
-        group,
-        store: store.clone(),
-        log: log.clone(),
-        events: Arc::<Inner>::clone(inner),
-        format: Arc::clone(&inner.format),
-    })
-    .map_err(|error| match error {
-        StateError::Damaged(what) => damaged(what),
-        StateError::Io(_) => OpenFailure::Failed(StartError::State {
-            group,
-            source: Box::new(error),
-        }),
-    })?;
-    if !reaches(&machine, &store, &log) {
-        return Err(damaged("the state ends before its log begins".to_owned()));
-    }
-    let progress = machine.progress();
-    let network = Network::new(inner.transport().clone(), group, Arc::clone(&progress));
-    let acks = network.acks();
-    let log_store = LogStore::new(
-        log.clone(),
-        Arc::clone(&inner.format),
-        Arc::clone(&progress.traced),
-    );
-    let raft = Raft::new(inner.me.0, Arc::new(config), network, log_store, machine)
-        .await
-        .map_err(|error| match progress.damage() {
-            Some(what) => damaged(what),
-            None => failed(error.to_string()),
-        })?;
-    free_log_space(&raft, &log, &progress).await;
-    let replica = Replica::new(replica::Parts {
-        group,
-        me: inner.me,
-        raft,
-        progress,
-        acks,
-        store,
-        log,
-        clocks: Arc::clone(&inner.clocks),
-        sleep: Arc::clone(&inner.sleep),
-        tasks: inner.tasks.clone(),
-        timers: pace,
-        vote_gate: gate,
-        copy_pace: Arc::clone(&inner.copy_pace),
-        departed_at: departure.map_or(0, |departure| departure.index),
-    });
-    start(inner, replica);
-    Ok(())
-}
-
-fn start(inner: &Arc<Inner>, replica: Arc<Replica>) {
-    let group = replica.parts.group;
-    let (raft, time) = (replica.parts.raft.clone(), Arc::clone(&replica.time));
-    let format = Arc::clone(&inner.format);
-    let traced = Arc::clone(&replica.parts.progress.traced);
-    let kind = match group {
-        GroupId::Meta => {
-            let proposer = Proposer::new();
-            let runner = proposer.clone();
-            inner
-                .tasks
-                .spawn(async move { runner.run(raft, time, format, traced).await });
-            let replica = Arc::clone(&replica);
-            OpenReplicaKind::Meta(Arc::new(MetaReplica { replica, proposer }))
-        }
-        GroupId::Shard(..) | GroupId::Records(_) => {
-            let proposer = Proposer::new();
-            let runner = proposer.clone();
-            inner
-                .tasks
-                .spawn(async move { runner.run(raft, time, format, traced).await });
-            OpenReplicaKind::Shard(Arc::new(ShardReplica {
-                replica: Arc::clone(&replica),
-                proposer,
-                reads: Arc::clone(inner.reads()),
-                space: Arc::clone(&inner.space),
-            }))
-        }
-    };
-    inner
-        .tasks
-        .spawn(watch_over(Arc::clone(inner), Arc::clone(&replica)));
-    if let Some(until) = replica.parts.vote_gate.until() {
-        let (inner, replica) = (Arc::clone(inner), Arc::clone(&replica));
-        let tasks = inner.tasks.clone();
-        tasks.spawn(async move {
-            sleep_until(until).await;
-            while replica.is_returning() {
-                if replica.is_closed() || !inner.pause(RETURN_CHECK_INTERVAL).await {
-                    return;
-                }
-            }
-            if !inner.is_draining() {
-                replica.parts.raft.runtime_config().elect(true);
-            }
-        });
-    }
-    let server = ReplicaServer::new(Arc::clone(&replica));
-    let opened = Arc::new(OpenReplica {
-        replica,
-        server,
-        kind,
-    });
-    opened.replica.set_listed(is_listed(inner, group));
-    inner.groups.write().insert(group, opened);
-}
-
-/// Whether the cluster map has a replica of the group on this node. Every node has the meta group and its region's
-/// directory, and a group that is not on record yet is on all first nodes.
-pub(super) fn is_listed(inner: &Inner, group: GroupId) -> bool {
-    let map = inner.map.borrow();
-    group == GroupId::Meta
-        || group.is_directory()
-        || (group.is_records() && map.keeps_records(group, inner.me))
-        || map
-            .replicas
-            .get(&group)
-            .map_or_else(|| !map.is_dropped(group), |nodes| nodes.contains(&inner.me))
-}
-
-/// Takes replicas into service, or out of it, as the cluster map says.
-pub(super) fn update_listed(inner: &Inner) {
-    for opened in inner.open_replicas() {
-        let group = opened.replica.parts.group;
-        let listed = is_listed(inner, group);
-        if opened.replica.set_listed(listed) && !listed {
-            // Watchers must continue on other nodes.
-            inner.snapshot_installed(group);
-        }
-    }
-}
-
-/// Follows a replica's role until it stops. A group that stops without being closed ends the node, unless it can be
-/// rebuilt.
-async fn watch_over(inner: Arc<Inner>, replica: Arc<Replica>) {
-    let group = replica.parts.group;
-    Arc::clone(&replica).track_role().await;
-    if !replica.is_closed() && !inner.stop.is_cancelled() {
-        if let Some(what) = replica.parts.progress.damage()
-            && repair::start_repair(&inner, group, &what, None)
-        {
-            return;
-        }
-        let reason = {
-            use openraft::async_runtime::watch::WatchReceiver;
-            let metrics = replica.parts.raft.metrics();
-            let state = metrics.borrow_watched().running_state.clone();
-            state
-                .err()
-                .map_or_else(|| "stopped".to_owned(), |fatal| fatal.to_string())
-        };
-        inner.fail(Fatal::Group { group, reason });
-    }
-}
-
-/// Stops a replica. Its log and state stay. Returns whether it has stopped: then nothing writes to its store any more,
-/// so another state can be installed there.
-pub(crate) async fn close(inner: &Arc<Inner>, group: GroupId) -> bool {
-    let Some(opened) = inner.groups.write().remove(&group) else {
-        return true;
-    };
-    opened.replica.close();
-    match &opened.kind {
-        OpenReplicaKind::Meta(meta) => meta.proposer.close(),
-        OpenReplicaKind::Shard(shard) => shard.proposer.close(),
-    }
-    let began = Instant::now();
-    // In a task of its own: if this future were dropped while openraft waits for its core to end, other callers that
-    // wait for that would panic.
-    let raft = opened.replica.parts.raft.clone();
-    let stopping = inner.tasks.spawn(async move { raft.shutdown().await });
-    let until = began + SHUTDOWN_TIMEOUT;
-    let stopped = timeout_at(until, stopping).await;
-    let progress = &opened.replica.parts.progress;
-    progress.close();
-    let ended = timeout_at(until, progress.ended()).await;
-    if !matches!(stopped, Ok(Ok(Ok(())))) || ended.is_err() {
-        tracing::warn!(%group, waited = ?began.elapsed(), "the group did not stop cleanly");
-    }
-    // A group that has failed returns an error here too, but it does nothing any more.
-    stopped.is_ok() && ended.is_ok()
 }

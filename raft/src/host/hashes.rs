@@ -7,42 +7,64 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::blocking::blocking;
 use model::id::GroupId;
 use model::status::{StateHash, StateHashes};
 use storage::state::TabletStore;
 use storage::state::digest::{digest, view_with_position};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::inner::Inner;
+use super::core_parts::Core;
+use super::local_node::LocalNode;
+use super::replicas::Replicas;
+use crate::blocking::blocking;
 use crate::message;
 
 /// How long reading may take, for all groups together.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The hashes of all replicas of this node; `None` while another request for them is in progress.
-pub(crate) async fn hashes(inner: &Arc<Inner>) -> Option<StateHashes> {
-    let permit = Arc::clone(&inner.hashing).try_acquire_owned().ok()?;
-    let node = inner.me.0;
-    let stores: Vec<(GroupId, TabletStore)> = inner
-        .open_replicas()
-        .iter()
-        .map(|opened| {
-            (
-                opened.replica.parts.group,
-                opened.replica.parts.store.clone(),
-            )
+/// Computes the hashes of this node's replicas.
+pub(super) struct StateHasher {
+    node: Arc<LocalNode>,
+    replicas: Arc<Replicas>,
+    /// One request for hashes is served at a time.
+    hashing: Arc<Semaphore>,
+}
+
+impl StateHasher {
+    pub(super) fn new(core: &Core) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(&core.node),
+            replicas: Arc::clone(&core.replicas),
+            hashing: Arc::new(Semaphore::new(1)),
         })
-        .collect();
-    let until = Instant::now() + READ_TIMEOUT;
-    let reading = blocking(move || {
-        // Held until the thread has ended, even if the caller does not wait any more.
-        let _one_at_a_time = permit;
-        let hash_one = |(group, store): (GroupId, TabletStore)| hash(group, &store, until);
-        stores.into_iter().map(hash_one).collect()
-    });
-    let groups = reading.await.ok()?;
-    Some(StateHashes { node, groups })
+    }
+
+    /// The hashes of all replicas of this node; `None` while another request for them is in progress.
+    pub(super) async fn hashes(&self) -> Option<StateHashes> {
+        let permit = Arc::clone(&self.hashing).try_acquire_owned().ok()?;
+        let node = self.node.me.0;
+        let stores: Vec<(GroupId, TabletStore)> = self
+            .replicas
+            .open_replicas()
+            .iter()
+            .map(|opened| {
+                (
+                    opened.replica.parts.group,
+                    opened.replica.parts.store.clone(),
+                )
+            })
+            .collect();
+        let until = Instant::now() + READ_TIMEOUT;
+        let reading = blocking(move || {
+            // Held until the thread has ended, even if the caller does not wait any more.
+            let _one_at_a_time = permit;
+            let hash_one = |(group, store): (GroupId, TabletStore)| hash(group, &store, until);
+            stores.into_iter().map(hash_one).collect()
+        });
+        let groups = reading.await.ok()?;
+        Some(StateHashes { node, groups })
+    }
 }
 
 fn hash(group: GroupId, store: &TabletStore, until: Instant) -> StateHash {

@@ -24,11 +24,15 @@ use std::time::Duration;
 use ::metrics::Gauge;
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
-use storage::log::{LogEngine, LogStats};
+use storage::log::LogStats;
 use tokio::time::{Instant, sleep_until};
 
-use super::inner::Inner;
-use super::relief::Relief;
+use super::cluster_view::ClusterView;
+use super::core_parts::Core;
+use super::disks::Disks;
+use super::lifecycle::Lifecycle;
+use super::peers::PeerTable;
+use super::relief::{Others, Relief, Speed};
 use crate::metrics;
 
 /// A log write and sync that takes so long on average is slow. From half of it on, the disk counts as fast again.
@@ -59,8 +63,11 @@ const SUSPENSION_THRESHOLD: Duration = Duration::from_secs(1);
 const USED_WHILE_SUSPENDED: u32 = 50;
 
 /// What a node knows of its own fitness.
-#[derive(Debug, Default)]
-pub(crate) struct Health {
+pub(super) struct Health {
+    lifecycle: Arc<Lifecycle>,
+    cluster: Arc<ClusterView>,
+    disks: Arc<Disks>,
+    peers: Arc<PeerTable>,
     /// Whether the disk is too slow to lead.
     disk: AtomicBool,
     /// Whether the processor is too slow.
@@ -80,8 +87,25 @@ pub(crate) struct Health {
 }
 
 impl Health {
+    pub(super) fn new(core: &Core) -> Arc<Self> {
+        Arc::new(Self {
+            lifecycle: Arc::clone(&core.lifecycle),
+            cluster: Arc::clone(&core.cluster),
+            disks: Arc::clone(&core.disks),
+            peers: Arc::clone(&core.peers),
+            disk: AtomicBool::default(),
+            cpu: AtomicBool::default(),
+            is_relieved: AtomicBool::default(),
+            no_key: AtomicBool::default(),
+            sync_micros: AtomicU64::default(),
+            late_percent: AtomicU32::default(),
+            pretended: AtomicBool::default(),
+            samples: Mutex::default(),
+        })
+    }
+
     /// Why this node should not lead; empty when it is healthy.
-    pub(crate) fn reasons(&self) -> Vec<&'static str> {
+    pub(super) fn reasons(&self) -> Vec<&'static str> {
         let mut reasons = Vec::new();
         if self.slow_disk() {
             reasons.push("slow-disk");
@@ -95,25 +119,25 @@ impl Health {
         reasons
     }
 
-    pub(crate) fn is_unhealthy(&self) -> bool {
+    pub(super) fn is_unhealthy(&self) -> bool {
         let flags = [&self.is_relieved, &self.no_key];
         self.slow_disk() || flags.iter().any(|flag| flag.load(Ordering::Acquire))
     }
 
     /// Records whether this node lacks the master key that the cluster uses.
-    pub(crate) fn lacks_master_key(&self, lacks: bool) {
+    pub(super) fn lacks_master_key(&self, lacks: bool) {
         if self.no_key.swap(lacks, Ordering::AcqRel) != lacks {
             metrics::unhealthy("master-key").set(f64::from(u8::from(lacks)));
         }
     }
 
     /// How long a write and sync of the log took lately.
-    pub(crate) fn sync_time(&self) -> Duration {
+    pub(super) fn sync_time(&self) -> Duration {
         Duration::from_micros(self.sync_micros.load(Ordering::Acquire))
     }
 
     /// For which part of the last second a timer was late, in percent; zero while it does not know.
-    pub(crate) fn timer_lateness(&self) -> u32 {
+    pub(super) fn timer_lateness(&self) -> u32 {
         self.late_percent.load(Ordering::Acquire)
     }
 
@@ -122,7 +146,7 @@ impl Health {
     }
 
     /// Records how long a sync took that was not the log's, such as that of the restart counter.
-    pub(crate) fn add_sync(&self, took: Duration) {
+    pub(super) fn add_sync(&self, took: Duration) {
         let mut samples = self.samples.lock();
         samples.0 = samples.0.saturating_add(1);
         samples.1 += took;
@@ -130,30 +154,105 @@ impl Health {
 
     /// Makes the disk count as slow, or not any more. For tests.
     #[cfg(test)]
-    pub(crate) fn simulate_slow_disk(&self, slow: bool) {
+    pub(super) fn simulate_slow_disk(&self, slow: bool) {
         self.pretended.store(slow, Ordering::Release);
     }
-}
 
-/// How fast disk or processor are at one check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Speed {
-    Slow,
-    /// Neither slow nor fast: the node's health does not change.
-    Between,
-    Fast,
-}
-
-impl Speed {
-    /// Rates a measured value: from `slow` on it is slow, and below `fast` it is fast.
-    fn of<T: PartialOrd>(value: &T, slow: &T, fast: &T) -> Self {
-        if value >= slow {
-            Self::Slow
-        } else if value < fast {
-            Self::Fast
-        } else {
-            Self::Between
+    /// Watches the disk, for as long as the host runs.
+    pub(super) async fn watch_disk(self: Arc<Self>) {
+        let shown = metrics::unhealthy("disk");
+        let (mut debounced, mut previous) = (DebouncedHealth::new(), PreviousStats::default());
+        while self.lifecycle.pause(DISK_CHECK_INTERVAL).await {
+            let Some(stats) = self.disks.log_stats() else {
+                return;
+            };
+            let others = std::mem::take(&mut *self.samples.lock());
+            let mean = previous.mean(&stats, others.0, others.1);
+            if let Some(mean) = mean {
+                let micros = u64::try_from(mean.as_micros()).unwrap_or(u64::MAX);
+                self.sync_micros.store(micros, Ordering::Release);
+            }
+            let mut peers = self.peer_sync_times();
+            let speed = disk_speed(mean, &mut peers);
+            let is_unhealthy = debounced.after(speed, Instant::now());
+            set(&self.disk, &shown, is_unhealthy, "disk");
         }
+    }
+
+    /// Watches the processor, for as long as the host runs.
+    pub(super) async fn watch_processor(self: Arc<Self>) {
+        let shown = metrics::unhealthy("cpu");
+        let (mut debounced, mut relief) = (DebouncedHealth::new(), Relief::default());
+        let (mut began, mut late) = (Instant::now(), Duration::ZERO);
+        loop {
+            let due = Instant::now() + TIMER_INTERVAL;
+            let used_before = processor_time();
+            tokio::select! {
+                biased;
+                () = self.lifecycle.stop.cancelled() => return,
+                () = sleep_until(due) => {}
+            }
+            let now = Instant::now();
+            let used = processor_time().saturating_sub(used_before);
+            if now - due >= SUSPENSION_THRESHOLD && used < (now - due) / USED_WHILE_SUSPENDED {
+                (began, late) = (now, Duration::ZERO);
+                continue;
+            }
+            late += now - due;
+            let window = now - began;
+            if window < MEASURED_TIME {
+                continue;
+            }
+            let percent = late.as_millis() * 100 / window.as_millis().max(1);
+            let percent = u32::try_from(percent).unwrap_or(u32::MAX);
+            // Zero means that the value is not known.
+            self.late_percent.store(percent.max(1), Ordering::Release);
+            metrics::set_timer_delay(percent);
+            let speed = processor_speed(
+                percent,
+                debounced.is_unhealthy,
+                &mut self.peer_timer_lateness(),
+            );
+            let is_unhealthy = debounced.after(speed, now);
+            set(&self.cpu, &shown, is_unhealthy, "cpu");
+            let others = self.others_in_region();
+            let is_relieved = relief.after(is_unhealthy, speed, others, now);
+            (self.is_relieved).store(is_relieved, Ordering::Release);
+            (began, late) = (now, Duration::ZERO);
+        }
+    }
+
+    /// How long log syncs take on the reachable peers that know it.
+    fn peer_sync_times(&self) -> Vec<Duration> {
+        let reachable_stores = self.peers.reachable_stores().into_iter();
+        reachable_stores
+            .map(|(_, peer)| peer.sync_time)
+            .filter(|sync| !sync.is_zero())
+            .collect()
+    }
+
+    /// For which part of the time timers are late on the reachable peers that know it, in percent. Other regions have
+    /// other loads, so they are left out.
+    fn peer_timer_lateness(&self) -> Vec<u32> {
+        let reachable_stores = self.peers.reachable_stores().into_iter();
+        reachable_stores
+            .filter(|(node, _)| self.cluster.is_in_own_region(*node))
+            .map(|(_, peer)| peer.timer_lateness)
+            .filter(|late| *late != 0)
+            .collect()
+    }
+
+    /// Counts the reachable peers of this node's region that store sessions.
+    fn others_in_region(&self) -> Others {
+        let mut others = Others::default();
+        for (node, peer) in self.peers.reachable_stores() {
+            if self.cluster.is_in_own_region(node) {
+                others.all += 1;
+                others.not_leading += usize::from(peer.draining);
+                others.slow += usize::from(peer.timer_lateness >= LATE_PERCENT);
+            }
+        }
+        others
     }
 }
 
@@ -254,73 +353,6 @@ fn processor_speed(percent: u32, is_unhealthy: bool, peers: &mut [u32]) -> Speed
 fn median<T: Ord + Copy>(values: &mut [T]) -> Option<T> {
     values.sort_unstable();
     values.get(values.len() / 2).copied()
-}
-
-/// Watches the disk, for as long as the host runs.
-pub(crate) async fn watch_disk(inner: Arc<Inner>) {
-    let shown = metrics::unhealthy("disk");
-    let (mut debounced, mut previous) = (DebouncedHealth::new(), PreviousStats::default());
-    while inner.pause(DISK_CHECK_INTERVAL).await {
-        let Some(stats) = inner.log.lock().as_ref().map(LogEngine::stats) else {
-            return;
-        };
-        let others = std::mem::take(&mut *inner.health.samples.lock());
-        let mean = previous.mean(&stats, others.0, others.1);
-        if let Some(mean) = mean {
-            let micros = u64::try_from(mean.as_micros()).unwrap_or(u64::MAX);
-            inner.health.sync_micros.store(micros, Ordering::Release);
-        }
-        let mut peers = inner.peer_sync_times();
-        let speed = disk_speed(mean, &mut peers);
-        let is_unhealthy = debounced.after(speed, Instant::now());
-        set(&inner.health.disk, &shown, is_unhealthy, "disk");
-    }
-}
-
-/// Watches the processor, for as long as the host runs.
-pub(crate) async fn watch_processor(inner: Arc<Inner>) {
-    let shown = metrics::unhealthy("cpu");
-    let (mut debounced, mut relief) = (DebouncedHealth::new(), Relief::default());
-    let (mut began, mut late) = (Instant::now(), Duration::ZERO);
-    loop {
-        let due = Instant::now() + TIMER_INTERVAL;
-        let used_before = processor_time();
-        tokio::select! {
-            biased;
-            () = inner.stop.cancelled() => return,
-            () = sleep_until(due) => {}
-        }
-        let now = Instant::now();
-        let used = processor_time().saturating_sub(used_before);
-        if now - due >= SUSPENSION_THRESHOLD && used < (now - due) / USED_WHILE_SUSPENDED {
-            (began, late) = (now, Duration::ZERO);
-            continue;
-        }
-        late += now - due;
-        let window = now - began;
-        if window < MEASURED_TIME {
-            continue;
-        }
-        let percent = late.as_millis() * 100 / window.as_millis().max(1);
-        let percent = u32::try_from(percent).unwrap_or(u32::MAX);
-        // Zero means that the value is not known.
-        inner
-            .health
-            .late_percent
-            .store(percent.max(1), Ordering::Release);
-        metrics::set_timer_delay(percent);
-        let speed = processor_speed(
-            percent,
-            debounced.is_unhealthy,
-            &mut inner.peer_timer_lateness(),
-        );
-        let is_unhealthy = debounced.after(speed, now);
-        set(&inner.health.cpu, &shown, is_unhealthy, "cpu");
-        let others = inner.others_in_region();
-        let is_relieved = relief.after(is_unhealthy, speed, others, now);
-        (inner.health.is_relieved).store(is_relieved, Ordering::Release);
-        (began, late) = (now, Duration::ZERO);
-    }
 }
 
 /// How much processor time this process has had.

@@ -18,33 +18,53 @@ use std::time::Duration;
 use futures::FutureExt;
 use tokio::time::MissedTickBehavior;
 
-use super::inner::Inner;
+use super::core_parts::Core;
+use super::lifecycle::Lifecycle;
+use super::local_node::LocalNode;
+use super::replicas::Replicas;
 use crate::replica::Replica;
 
-/// Sends heartbeats for as long as the host runs.
-pub(crate) async fn run(inner: Arc<Inner>) {
-    let interval = inner.tuning.shard_timers.heartbeat;
-    let mut timer = tokio::time::interval(interval);
-    timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut count: u32 = 0;
-    loop {
-        tokio::select! {
-            biased;
-            () = inner.stop.cancelled() => return,
-            _ = timer.tick() => {}
-        }
-        count = count.wrapping_add(1);
-        for opened in inner.open_replicas() {
-            let replica = &opened.replica;
-            let leads = replica.role().leader == Some(inner.me);
-            replica
-                .parts
-                .raft
-                .runtime_config()
-                .tick(!leads && !replica.has_leader_contact());
-            let intervals = intervals_per_heartbeat(replica.parts.timers.heartbeat, interval);
-            if leads && count.is_multiple_of(intervals) {
-                heartbeat(replica);
+/// The timer that all replicas share.
+pub(super) struct Heartbeats {
+    node: Arc<LocalNode>,
+    lifecycle: Arc<Lifecycle>,
+    replicas: Arc<Replicas>,
+}
+
+impl Heartbeats {
+    pub(super) fn new(core: &Core) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(&core.node),
+            lifecycle: Arc::clone(&core.lifecycle),
+            replicas: Arc::clone(&core.replicas),
+        })
+    }
+
+    /// Sends heartbeats for as long as the host runs.
+    pub(super) async fn run(self: Arc<Self>) {
+        let interval = self.node.tuning.shard_timers.heartbeat;
+        let mut timer = tokio::time::interval(interval);
+        timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut count: u32 = 0;
+        loop {
+            tokio::select! {
+                biased;
+                () = self.lifecycle.stop.cancelled() => return,
+                _ = timer.tick() => {}
+            }
+            count = count.wrapping_add(1);
+            for opened in self.replicas.open_replicas() {
+                let replica = &opened.replica;
+                let leads = replica.role().leader == Some(self.node.me);
+                replica
+                    .parts
+                    .raft
+                    .runtime_config()
+                    .tick(!leads && !replica.has_leader_contact());
+                let intervals = intervals_per_heartbeat(replica.parts.timers.heartbeat, interval);
+                if leads && count.is_multiple_of(intervals) {
+                    heartbeat(replica);
+                }
             }
         }
     }

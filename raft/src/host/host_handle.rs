@@ -16,11 +16,21 @@ use model::state::StateRead;
 use spans::{Span, Value};
 use tokio::time::Instant;
 
-use super::admit::ClusterChangeError;
+use super::change_error::ClusterChangeError;
+use super::cluster_view::ClusterView;
 use super::config::HostHandle;
-use super::inner::{Inner, OpenReplicaKind};
-use super::{founding, meta_change, relay};
-use crate::group::{self, MetaReplica, ShardReplica};
+use super::core_parts::Core;
+use super::disks::Disks;
+use super::founding::Founders;
+use super::health::Health;
+use super::links::Links;
+use super::local_node::LocalNode;
+use super::meta_change::MetaChanges;
+use super::purge_erased::ErasurePurger;
+use super::relay::Relay;
+use super::replicas::Replicas;
+use super::status::StatusReporter;
+use crate::group::{self, MetaReplica};
 use crate::kinds;
 use crate::shard::{
     BarrierError, MetaGroup, PeerError, Peers, ProposeError, ReplicaClosed, ShardGroup, Topology,
@@ -35,20 +45,61 @@ struct WeakHost {
     me: NodeId,
     region: RegionId,
     shards: u16,
-    host: Weak<Inner>,
+    host: Weak<ServiceAccess>,
 }
 
-/// The interface of a host.
-pub(crate) fn of(inner: &Arc<Inner>) -> HostHandle {
-    let host = Arc::new(WeakHost {
-        me: inner.me,
-        region: inner.region,
-        shards: inner.shards,
-        host: Arc::downgrade(inner),
-    });
-    HostHandle {
-        topology: Arc::<WeakHost>::clone(&host),
-        peers: host,
+/// The parts that the service reaches through its [`HostHandle`].
+pub(super) struct ServiceAccess {
+    node: Arc<LocalNode>,
+    cluster: Arc<ClusterView>,
+    disks: Arc<Disks>,
+    links: Arc<Links>,
+    replicas: Arc<Replicas>,
+    health: Arc<Health>,
+    relay: Arc<Relay>,
+    meta_changes: Arc<MetaChanges>,
+    purger: Arc<ErasurePurger>,
+    founders: Arc<Founders>,
+    status: Arc<StatusReporter>,
+}
+
+impl ServiceAccess {
+    pub(super) fn new(
+        core: &Core,
+        health: &Arc<Health>,
+        relay: &Arc<Relay>,
+        meta_changes: &Arc<MetaChanges>,
+        purger: &Arc<ErasurePurger>,
+        founders: &Arc<Founders>,
+        status: &Arc<StatusReporter>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(&core.node),
+            cluster: Arc::clone(&core.cluster),
+            disks: Arc::clone(&core.disks),
+            links: Arc::clone(&core.links),
+            replicas: Arc::clone(&core.replicas),
+            health: Arc::clone(health),
+            relay: Arc::clone(relay),
+            meta_changes: Arc::clone(meta_changes),
+            purger: Arc::clone(purger),
+            founders: Arc::clone(founders),
+            status: Arc::clone(status),
+        })
+    }
+
+    /// The interface for the service.
+    pub(super) fn handle(self: &Arc<Self>) -> HostHandle {
+        let host = Arc::new(WeakHost {
+            me: self.node.me,
+            region: self.node.region,
+            shards: self.cluster.shards,
+            host: Arc::downgrade(self),
+        });
+        HostHandle {
+            topology: Arc::<WeakHost>::clone(&host),
+            peers: host,
+        }
     }
 }
 
@@ -59,17 +110,17 @@ impl Topology for WeakHost {
 
     fn is_edge(&self) -> bool {
         let host = self.host.upgrade();
-        host.is_some_and(|host| host.is_edge(self.me))
+        host.is_some_and(|host| host.cluster.is_edge(self.me))
     }
 
     fn region(&self) -> (RegionId, u16) {
         let host = self.host.upgrade();
-        let shards = host.map_or(self.shards, |host| host.shards_of_region());
+        let shards = host.map_or(self.shards, |host| host.cluster.shards_of_region());
         (self.region, shards)
     }
 
     fn regions(&self) -> Vec<(RegionId, u16)> {
-        let map = self.host.upgrade().map(|host| host.map());
+        let map = self.host.upgrade().map(|host| host.cluster.map());
         let regions = map.iter().flat_map(|map| {
             map.regions
                 .iter()
@@ -84,22 +135,22 @@ impl Topology for WeakHost {
 
     fn has_other_regions(&self) -> bool {
         let host = self.host.upgrade();
-        host.is_some_and(|host| host.map().spans_regions())
+        host.is_some_and(|host| host.cluster.map().spans_regions())
     }
 
     fn record_groups(&self) -> Vec<GroupId> {
-        self.host
-            .upgrade()
-            .map_or_else(Vec::new, |host| host.map().record_groups_in(self.region))
+        self.host.upgrade().map_or_else(Vec::new, |host| {
+            host.cluster.map().record_groups_in(self.region)
+        })
     }
 
     fn gateways(&self) -> Vec<GatewayInfo> {
         let host = self.host.upgrade();
-        host.map_or_else(Vec::new, |host| super::status::gateways(&host))
+        host.map_or_else(Vec::new, |host| host.status.gateways())
     }
 
     fn other_gateway_url(&self, node: NodeId) -> Option<String> {
-        let map = self.host.upgrade()?.map();
+        let map = self.host.upgrade()?.cluster.map();
         let url = |node| map.nodes.get(&node).map(|it| &it.address.http);
         url(node)
             .filter(|other| Some(*other) != url(self.me()))
@@ -107,21 +158,12 @@ impl Topology for WeakHost {
     }
 
     fn local_replica(&self, group: GroupId) -> Option<Arc<dyn ShardGroup>> {
-        let host = self.host.upgrade()?;
-        let groups = host.groups.read();
-        let opened = groups.get(&group)?;
-        match &opened.kind {
-            OpenReplicaKind::Shard(shard) if opened.replica.is_in_service() => {
-                let shard: Arc<dyn ShardGroup> = Arc::<ShardReplica>::clone(shard);
-                Some(shard)
-            }
-            OpenReplicaKind::Shard(_) | OpenReplicaKind::Meta(_) => None,
-        }
+        Some(self.host.upgrade()?.replicas.shard_in_service(group)?)
     }
 
     fn has_log_of(&self, group: GroupId) -> bool {
         self.host.upgrade().is_none_or(|host| {
-            host.log.lock().as_ref().is_none_or(|log| {
+            host.disks.log.lock().as_ref().is_none_or(|log| {
                 log.groups().contains(&group.to_raw())
                     && log.group(group.to_raw()).state().last.is_some()
             })
@@ -132,14 +174,14 @@ impl Topology for WeakHost {
         let Some(host) = self.host.upgrade() else {
             return Vec::new();
         };
-        let opened = host.open_replica(group);
+        let opened = host.replicas.open_replica(group);
         if let Some(opened) = opened.filter(|opened| opened.replica.is_in_service()) {
             let members = opened.replica.members();
             if !members.is_empty() {
                 return members;
             }
         }
-        let map = host.map();
+        let map = host.cluster.map();
         map.replicas.get(&group).cloned().unwrap_or_default()
     }
 
@@ -147,39 +189,43 @@ impl Topology for WeakHost {
         let Some(host) = self.host.upgrade() else {
             return Vec::new();
         };
-        host.map().nodes.keys().copied().collect()
+        host.cluster.map().nodes.keys().copied().collect()
     }
 
     fn founders(&self) -> Vec<NodeId> {
         let Some(host) = self.host.upgrade() else {
             return Vec::new();
         };
-        let first = founding::regions(&host)
+        let first = host
+            .founders
+            .regions()
             .into_iter()
             .flat_map(|region| region.nodes);
         let first = first.map(|(node, _)| node);
-        first.filter(|node| !host.is_removed(*node)).collect()
+        first
+            .filter(|node| !host.cluster.is_removed(*node))
+            .collect()
     }
 
     fn nodes_of(&self, region: RegionId) -> Vec<NodeId> {
         let Some(host) = self.host.upgrade() else {
             return Vec::new();
         };
-        let map = host.map();
+        let map = host.cluster.map();
         let nodes = map.nodes.iter().filter(|(_, it)| it.region == region);
         nodes.map(|(node, _)| *node).collect()
     }
 
     fn purged_erasures(&self, group: GroupId) -> Option<u64> {
         match self.host.upgrade() {
-            Some(host) => super::purge_erased::purged_erasures(&host, group),
+            Some(host) => host.purger.purged_erasures(group),
             None => Some(0),
         }
     }
 
     fn meta(&self) -> Option<Arc<dyn MetaGroup>> {
         let host = self.host.upgrade()?;
-        let meta = host.meta()?;
+        let meta = host.replicas.meta()?;
         let host = Weak::clone(&self.host);
         Some(Arc::new(MetaGroupHandle { meta, host }))
     }
@@ -194,7 +240,7 @@ impl Topology for WeakHost {
 /// This node's replica of the meta group.
 struct MetaGroupHandle {
     meta: Arc<MetaReplica>,
-    host: Weak<Inner>,
+    host: Weak<ServiceAccess>,
 }
 
 #[async_trait]
@@ -206,7 +252,7 @@ impl MetaGroup for MetaGroupHandle {
     async fn barrier(&self, timeout: Duration) -> Result<(), BarrierError> {
         let host = self.host.upgrade().ok_or(BarrierError::NotReady)?;
         let deadline = Instant::now() + timeout;
-        group::barrier(&self.meta.replica, host.reads(), deadline).await
+        group::barrier(&self.meta.replica, host.links.reads(), deadline).await
     }
 
     fn staleness(&self) -> Option<Duration> {
@@ -215,7 +261,7 @@ impl MetaGroup for MetaGroupHandle {
 
     async fn change(&self, command: MetaCommand) -> Result<MetaOutcome, ProposeError> {
         let host = self.host.upgrade().ok_or(ProposeError::Busy)?;
-        match meta_change::propose(&host, command).await {
+        match host.meta_changes.propose(command).await {
             Ok(outcome) => Ok(outcome),
             Err(ClusterChangeError::Refused(reason)) => Ok(MetaOutcome::Refused(reason)),
             Err(_) => Err(ProposeError::Unknown),
@@ -242,7 +288,7 @@ impl Peers for WeakHost {
         let mut span = Span::child("call node", spans::Kind::Client).in_group(group);
         span.set("psp.peer", Value::Number(to.0));
         let (kind, body) = match span.context() {
-            Some(context) if host.format.applied() >= Format::TRACES => (
+            Some(context) if host.node.format.applied() >= Format::TRACES => (
                 kinds::TRACED_SERVICE,
                 [&context.to_bytes()[..], &body].concat().into(),
             ),
@@ -255,12 +301,12 @@ impl Peers for WeakHost {
             body: body.clone(),
             timeout,
         };
-        let mut answer = relay::call(&host, to, call(lane, timeout)).await;
+        let mut answer = host.relay.call(to, call(lane, timeout)).await;
         // A short request may have an answer that is too long for this lane.
         let has_no_room = |error: &CallError| matches!(error, CallError::Remote(error) if error.code == RemoteError::OVERLOADED);
         if lane == Lane::Data && answer.as_ref().is_err_and(has_no_room) {
             let left = deadline.saturating_duration_since(Instant::now());
-            let again = relay::call(&host, to, call(Lane::Bulk, left)).await;
+            let again = host.relay.call(to, call(Lane::Bulk, left)).await;
             // The first call was handled, so nothing is known of the outcome.
             answer = again.map_err(|_no_answer| CallError::Closed);
         }

@@ -18,8 +18,9 @@ use storage::disk::Disk;
 use storage::log::{GroupLog, LogId, LogState, Vote};
 use storage::state::TabletStore;
 
-use super::Host;
-use super::inner::OpenReplica;
+use super::log_purge;
+use super::replicas::OpenReplica;
+use super::running::Host;
 use crate::log_store::storage_log_id;
 use crate::{node_files, types};
 
@@ -275,7 +276,7 @@ impl Host {
     /// The replicas of this node.
     #[must_use]
     pub fn inspect(&self) -> Vec<InspectedReplica> {
-        let opened = self.inner.open_replicas();
+        let opened = self.parts.core.replicas.open_replicas();
         opened
             .iter()
             .map(|opened| InspectedReplica::of(opened))
@@ -285,15 +286,15 @@ impl Host {
     /// Whether its log has failed. The node ends as soon as the next check sees that.
     #[must_use]
     pub fn log_has_failed(&self) -> bool {
-        let log = self.inner.log.lock();
+        let log = self.parts.core.disks.log.lock();
         log.as_ref().is_some_and(|log| log.failure().is_some())
     }
 
     /// Has a replica take a snapshot of what it has applied, and purge the log before it except for `kept` entries.
     pub fn snapshot_and_purge(&self, group: GroupId, kept: u64) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            if let Some(opened) = self.inner.open_replica(group) {
-                super::maintenance::snapshot_and_purge(&opened, kept).await;
+            if let Some(opened) = self.parts.core.replicas.open_replica(group) {
+                log_purge::snapshot_and_purge(&opened, kept).await;
             }
         })
     }
@@ -301,7 +302,7 @@ impl Host {
     /// Has a leading replica transfer its leadership to `to`. Returns whether the transfer has begun.
     pub fn transfer_leadership(&self, group: GroupId, to: NodeId) -> BoxFuture<'_, bool> {
         Box::pin(async move {
-            let Some(opened) = self.inner.open_replica(group) else {
+            let Some(opened) = self.parts.core.replicas.open_replica(group) else {
                 return false;
             };
             let replica = Arc::clone(&opened.replica);
@@ -314,13 +315,15 @@ impl Host {
 impl Host {
     /// The transport, by which a test sends what another version would.
     pub(crate) fn transport_for_test(&self) -> &transport::Transport {
-        self.inner.transport()
+        self.parts.core.links.transport()
     }
 
     /// A replica's state, which a test can change without a log entry.
     pub(crate) fn store_for_test(&self, group: GroupId) -> TabletStore {
         let opened = self
-            .inner
+            .parts
+            .core
+            .replicas
             .open_replica(group)
             .expect("the group is open here");
         opened.replica.parts.store.clone()
@@ -329,7 +332,9 @@ impl Host {
     /// How far a replica has applied its log. For tests.
     pub(crate) fn progress_for_test(&self, group: GroupId) -> Arc<crate::state_machine::Progress> {
         let opened = self
-            .inner
+            .parts
+            .core
+            .replicas
             .open_replica(group)
             .expect("the group is open here");
         Arc::clone(&opened.replica.parts.progress)

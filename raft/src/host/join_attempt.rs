@@ -7,17 +7,30 @@ use std::fmt;
 
 use bincode::{Decode, Encode};
 use model::codec::{self, Blob};
-use model::id::{NodeId, RequestId};
-use model::meta::MetaState;
+use model::id::{NodeId, RegionId, RequestId};
+use model::meta::{MetaState, NodeAddress, NodeRole};
 use storage::disk::Disk;
 use zeroize::Zeroizing;
 
-use super::admit::{AdmissionRequest, ClusterChangeError};
+use super::change_error::ClusterChangeError;
 use super::token::JoinToken;
 use crate::node_files;
 use crate::transport::ca::{Identity, NodeKey};
 
 const FILE: &str = "join-attempt";
+
+/// The request of a joining node.
+#[derive(Encode, Decode)]
+pub(super) struct AdmissionRequest {
+    pub(super) request: RequestId,
+    /// The secret of the join token. Zeros for a rebuild, which the old certificate authorizes.
+    pub(super) secret: [u8; 32],
+    pub(super) region: RegionId,
+    pub(super) address: NodeAddress,
+    pub(super) replaces: Option<NodeId>,
+    pub(super) role: NodeRole,
+    pub(super) signing_request: Blob,
+}
 
 /// The join of one new node, however many requests it takes.
 pub struct JoinAttempt {
@@ -167,13 +180,11 @@ mod tests {
     use std::time::Duration;
 
     use bytes::Bytes;
-    use model::id::RegionId;
-    use model::meta::{NodeAddress, NodeRole};
     use storage::disk::{CrashKeeps, SimDisk};
 
     use super::*;
-    use crate::host::admit::{self, JoinRequest};
-    use crate::host::hello::{Program, with_program};
+    use crate::host::join::{JoinRequest, encode_request};
+    use crate::host::program::{Program, with_program};
     use crate::host::token::TokenScope;
     use crate::testing::{Cluster, region};
     use crate::transport::Protocol;
@@ -187,7 +198,7 @@ mod tests {
             role: NodeRole::Store,
         };
         let attempt = JoinAttempt::load_or_create(disk, token).unwrap();
-        let request = admit::encode_request(&join_request, &attempt, token.secret);
+        let request = encode_request(&join_request, &attempt, token.secret);
         let program = Program::this_program(model::format::Format::NEWEST);
         with_program(Protocol::V2, request, &program)
     }
@@ -234,34 +245,48 @@ mod tests {
         let is_created =
             |cluster: &Cluster| cluster.host(NodeId(1)).map().borrow().is_bootstrapped();
         cluster.until("the cluster is created", is_created).await;
-        let inner = Arc::clone(&cluster.host(NodeId(1)).inner);
+        let parts = Arc::clone(&cluster.host(NodeId(1)).parts);
         let validity = Duration::from_mins(1);
-        let token = admit::create_join_token(&inner, validity, TokenScope::default(), 1)
+        let token = parts
+            .admissions
+            .create_join_token(validity, TokenScope::default(), 1)
             .await
             .unwrap();
         let mut disk = SimDisk::new(82);
         for start in 0..3 {
             let request = request(&disk, &token);
-            let answer = admit::admit(&inner, None, Protocol::V2, request).await;
+            let answer = parts.admissions.admit(None, Protocol::V2, request).await;
             assert!(answer.is_ok(), "start {start}: {answer:?}");
             // The answer is lost: the process has ended.
             disk = disk.crash(CrashKeeps::Nothing);
         }
-        let another = admit::create_join_token(&inner, validity, TokenScope::default(), 1)
+        let another = parts
+            .admissions
+            .create_join_token(validity, TokenScope::default(), 1)
             .await
             .unwrap();
-        let answer = admit::admit(&inner, None, Protocol::V2, request(&disk, &another)).await;
+        let answer = parts
+            .admissions
+            .admit(None, Protocol::V2, request(&disk, &another))
+            .await;
         assert!(answer.is_ok(), "{answer:?}");
-        assert_eq!(inner.map().nodes.len(), 4, "one node was admitted");
+        assert_eq!(
+            parts.core.cluster.map().nodes.len(),
+            4,
+            "one node was admitted"
+        );
         let host = cluster.host(NodeId(1));
         host.remove(NodeId(4), true).await.unwrap();
-        let is_removed = |_: &Cluster| inner.is_removed(NodeId(4));
+        let is_removed = |_: &Cluster| parts.core.cluster.is_removed(NodeId(4));
         cluster.until("the node is removed", is_removed).await;
-        let answer = admit::admit(&inner, None, Protocol::V2, request(&disk, &another)).await;
+        let answer = parts
+            .admissions
+            .admit(None, Protocol::V2, request(&disk, &another))
+            .await;
         assert!(answer.is_ok(), "{answer:?}");
-        let is_new = |_: &Cluster| inner.map().nodes.contains_key(&NodeId(5));
+        let is_new = |_: &Cluster| parts.core.cluster.map().nodes.contains_key(&NodeId(5));
         cluster.until("a new node is admitted", is_new).await;
-        drop(inner);
+        drop(parts);
         cluster.stop_all().await;
     }
 

@@ -2,21 +2,28 @@
 //! for the autoscaler. Reports are asked for; no node sends one by itself.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use bytes::Bytes;
-use futures::future::{BoxFuture, join_all};
+use futures::future::join_all;
 use model::codec::{self, Blob};
 use model::id::{GroupId, NodeId};
 use model::rebalance::plan::GroupLoad;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::inner::Inner;
-use super::{Host, placement, space};
-use crate::kinds;
+use super::cluster_view::ClusterView;
+use super::core_parts::Core;
+use super::disks::Disks;
+use super::links::Links;
+use super::local_node::LocalNode;
+use super::peers::PeerTable;
+use super::replicas::Replicas;
 use crate::transport::{Call, Lane};
+use crate::{kinds, space};
 
 /// How long a node has to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,7 +34,7 @@ struct Report {
     /// Free bytes of its disk above the reserve.
     free_bytes: Option<u64>,
     replicas: BTreeMap<GroupId, Counters>,
-    /// See [`Host::publish`].
+    /// See [`super::Host::publish`].
     published: Blob,
 }
 
@@ -39,47 +46,89 @@ struct Counters {
     bytes: u64,
 }
 
-fn own_report(inner: &Inner) -> Report {
-    let replicas = inner.open_shards().into_iter().map(|shard| {
-        let (replica, parts) = (&shard.replica, &shard.replica.parts);
-        let counters = Counters {
-            requests: replica.requests.load(Ordering::Relaxed),
-            apply_micros: parts.progress.apply_micros.load(Ordering::Relaxed),
-            bytes: parts.store.current().stats().disk_bytes,
-        };
-        (parts.group, counters)
-    });
-    Report {
-        free_bytes: space::free_above_reserve(&inner.folder),
-        replicas: replicas.collect(),
-        published: Blob(inner.published.lock().clone()),
+/// Makes this node's report, and asks for those of others.
+pub(super) struct LoadReports {
+    node: Arc<LocalNode>,
+    cluster: Arc<ClusterView>,
+    disks: Arc<Disks>,
+    links: Arc<Links>,
+    peers: Arc<PeerTable>,
+    replicas: Arc<Replicas>,
+    /// What the node has published of itself, for the autoscaler.
+    published: Mutex<Bytes>,
+}
+
+impl LoadReports {
+    pub(super) fn new(core: &Core) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(&core.node),
+            cluster: Arc::clone(&core.cluster),
+            disks: Arc::clone(&core.disks),
+            links: Arc::clone(&core.links),
+            peers: Arc::clone(&core.peers),
+            replicas: Arc::clone(&core.replicas),
+            published: Mutex::default(),
+        })
     }
-}
 
-/// Answers a call of kind [`kinds::LOAD`].
-pub(super) fn answer(inner: &Inner) -> Bytes {
-    codec::encode(&own_report(inner))
-}
-
-/// The reports of the nodes that answer, among those that `wanted` accepts.
-async fn collect(inner: &Inner, wanted: impl Fn(NodeId) -> bool) -> BTreeMap<NodeId, Report> {
-    let ask = |node: NodeId| async move {
-        if node == inner.me {
-            return Some((node, own_report(inner)));
+    fn own_report(&self) -> Report {
+        let replicas = self.replicas.open_shards().into_iter().map(|shard| {
+            let (replica, parts) = (&shard.replica, &shard.replica.parts);
+            let counters = Counters {
+                requests: replica.requests.load(Ordering::Relaxed),
+                apply_micros: parts.progress.apply_micros.load(Ordering::Relaxed),
+                bytes: parts.store.current().stats().disk_bytes,
+            };
+            (parts.group, counters)
+        });
+        Report {
+            free_bytes: space::free_above_reserve(&self.disks.folder),
+            replicas: replicas.collect(),
+            published: Blob(self.published.lock().clone()),
         }
-        let call = Call {
-            lane: Lane::Data,
-            kind: kinds::LOAD,
-            group: GroupId::Meta,
-            body: Bytes::new(),
-            timeout: ANSWER_TIMEOUT,
+    }
+
+    /// Answers a call of kind [`kinds::LOAD`].
+    pub(super) fn answer(&self) -> Bytes {
+        codec::encode(&self.own_report())
+    }
+
+    /// The reports of the nodes that answer, among those that `wanted` accepts.
+    async fn collect(&self, wanted: impl Fn(NodeId) -> bool) -> BTreeMap<NodeId, Report> {
+        let ask = |node: NodeId| async move {
+            if node == self.node.me {
+                return Some((node, self.own_report()));
+            }
+            let call = Call {
+                lane: Lane::Data,
+                kind: kinds::LOAD,
+                group: GroupId::Meta,
+                body: Bytes::new(),
+                timeout: ANSWER_TIMEOUT,
+            };
+            let answer = self.links.transport().peer(node).call(call).await.ok()?;
+            Some((node, codec::decode(&answer).ok()?))
         };
-        let answer = inner.transport().peer(node).call(call).await.ok()?;
-        Some((node, codec::decode(&answer).ok()?))
-    };
-    let nodes = placement::recently_answering(inner).into_iter();
-    let asked: Vec<_> = nodes.filter(|node| wanted(*node)).map(ask).collect();
-    join_all(asked).await.into_iter().flatten().collect()
+        let nodes = self.peers.recently_answering().into_iter();
+        let asked: Vec<_> = nodes.filter(|node| wanted(*node)).map(ask).collect();
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    /// Sets what this node tells others of itself.
+    pub(super) fn publish(&self, report: Bytes) {
+        *self.published.lock() = report;
+    }
+
+    /// What the nodes of this region have published.
+    pub(super) async fn published_in_region(&self) -> BTreeMap<NodeId, Bytes> {
+        let reports = self
+            .collect(|node| self.cluster.is_in_own_region(node))
+            .await;
+        let published = reports
+            .into_iter()
+            .map(|(node, report)| (node, report.published.0));
+        published.filter(|(_, bytes)| !bytes.is_empty()).collect()
+    }
 }
 
 /// The load of all groups, as the planner measures it.
@@ -94,9 +143,9 @@ pub(super) struct LoadMeter {
 
 impl LoadMeter {
     /// Asks all nodes that store sessions. Returns whether a window has ended, so that the rates are new.
-    pub(super) async fn measure(&mut self, inner: &Inner) -> bool {
-        let reports = collect(inner, |node| !inner.is_edge(node)).await;
-        self.add(reports, inner.tuning.load_window)
+    pub(super) async fn measure(&mut self, source: &LoadReports) -> bool {
+        let reports = source.collect(|node| !source.cluster.is_edge(node)).await;
+        self.add(reports, source.node.tuning.load_window)
     }
 
     fn add(&mut self, reports: BTreeMap<NodeId, Report>, window: Duration) -> bool {
@@ -140,31 +189,6 @@ impl LoadMeter {
             bytes: replicas.map(|counters| counters.bytes).max().unwrap_or(0),
             ..self.rates.get(&group).copied().unwrap_or_default()
         }
-    }
-}
-
-impl Host {
-    /// Sets what this node tells others that ask with [`Self::published_in_region`]. It should be a few KiB at most.
-    pub fn publish(&self, report: Bytes) {
-        *self.inner.published.lock() = report;
-    }
-
-    /// What the nodes of this region have published, edges and this node included. Takes a second at most. A node is
-    /// missing if it does not answer, has published nothing, or runs a program before 0.7.0.
-    pub fn published_in_region(&self) -> BoxFuture<'_, BTreeMap<NodeId, Bytes>> {
-        Box::pin(async move {
-            let reports = collect(&self.inner, |node| self.inner.is_in_own_region(node)).await;
-            let published = reports
-                .into_iter()
-                .map(|(node, report)| (node, report.published.0));
-            published.filter(|(_, bytes)| !bytes.is_empty()).collect()
-        })
-    }
-
-    /// The size of the file system with this node's data, and its free bytes. `None` if they cannot be read.
-    #[must_use]
-    pub fn disk_size_and_free(&self) -> Option<(u64, u64)> {
-        space::size_and_free(&self.inner.folder)
     }
 }
 

@@ -8,8 +8,9 @@ use model::id::{NodeId, RegionId};
 use model::meta::{MetaCommand, NodePhase};
 use model::placement::directory_group;
 
-use super::meta_change::propose;
-use super::{ClusterChangeError, Host, JoinToken, TokenScope, admit, removal};
+use super::change_error::ClusterChangeError;
+use super::running::Host;
+use super::token::{JoinToken, TokenScope};
 
 impl Host {
     /// Creates a token for `uses` nodes, valid for `validity`. `lets_in` limits their role and region.
@@ -23,12 +24,11 @@ impl Host {
         lets_in: TokenScope,
         uses: u32,
     ) -> BoxFuture<'_, Result<JoinToken, ClusterChangeError>> {
-        Box::pin(admit::create_join_token(
-            &self.inner,
-            validity,
-            lets_in,
-            uses,
-        ))
+        Box::pin(
+            self.parts
+                .admissions
+                .create_join_token(validity, lets_in, uses),
+        )
     }
 
     /// Drains a node: it gives its leaderships away, and its replicas where other nodes can take them. It keeps serving
@@ -43,7 +43,9 @@ impl Host {
         retire: bool,
     ) -> BoxFuture<'_, Result<(), ClusterChangeError>> {
         Box::pin(async move {
-            propose(&self.inner, MetaCommand::Drain { node, retire })
+            self.parts
+                .meta_changes
+                .propose(MetaCommand::Drain { node, retire })
                 .await
                 .map(drop)
         })
@@ -55,7 +57,9 @@ impl Host {
     /// As there.
     pub fn undrain_node(&self, node: NodeId) -> BoxFuture<'_, Result<(), ClusterChangeError>> {
         Box::pin(async move {
-            propose(&self.inner, MetaCommand::Undrain { node })
+            self.parts
+                .meta_changes
+                .propose(MetaCommand::Undrain { node })
                 .await
                 .map(drop)
         })
@@ -73,21 +77,25 @@ impl Host {
     ) -> BoxFuture<'_, Result<(), ClusterChangeError>> {
         Box::pin(async move {
             let command = MetaCommand::SetRegionReplicas { region, replicas };
-            propose(&self.inner, command).await.map(drop)
+            self.parts.meta_changes.propose(command).await.map(drop)
         })
     }
 
     /// This node's phase; `None` until it knows the cluster.
     #[must_use]
     pub fn phase(&self) -> Option<NodePhase> {
-        self.inner.phase(self.inner.me)
+        self.parts.core.cluster.phase(self.parts.core.node.me)
     }
 
     /// Whether this node leads its region's directory. One node of a region does, so that one makes the decisions that
     /// the region needs once.
     #[must_use]
     pub fn leads_region(&self) -> bool {
-        let directory = self.inner.open_replica(directory_group(self.inner.region));
+        let directory = self
+            .parts
+            .core
+            .replicas
+            .open_replica(directory_group(self.parts.core.node.region));
         directory.is_some_and(|opened| opened.replica.is_leader())
     }
 
@@ -100,7 +108,7 @@ impl Host {
         node: NodeId,
         force: bool,
     ) -> BoxFuture<'_, Result<(), ClusterChangeError>> {
-        Box::pin(removal::remove(&self.inner, node, force))
+        Box::pin(self.parts.removals.remove(node, force))
     }
 
     /// Cancels [`Self::remove`], as long as the node is not removed yet.
@@ -109,7 +117,7 @@ impl Host {
     /// When the meta group does not accept it; [`ClusterChangeError::Upgrading`] while the cluster's format lacks the
     /// command.
     pub fn cancel_removal(&self, node: NodeId) -> BoxFuture<'_, Result<(), ClusterChangeError>> {
-        Box::pin(removal::cancel(&self.inner, node))
+        Box::pin(self.parts.removals.cancel(node))
     }
 
     /// Admits a node as a join does, without the exchange over QUIC. The same request gets the same node id.
@@ -124,12 +132,10 @@ impl Host {
         address: model::meta::NodeAddress,
         replaces: Option<NodeId>,
     ) -> BoxFuture<'_, Result<(NodeId, model::meta::MetaState), ClusterChangeError>> {
-        Box::pin(admit::admit_for_test(
-            &self.inner,
-            request,
-            region,
-            address,
-            replaces,
-        ))
+        Box::pin(
+            self.parts
+                .admissions
+                .admit_for_test(request, region, address, replaces),
+        )
     }
 }

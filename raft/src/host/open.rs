@@ -5,6 +5,7 @@
 //! flushed before a crash, the node starts with the groups that are in its log, and learns of the others from the meta
 //! group's log.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::format::Format;
@@ -14,12 +15,11 @@ use storage::incarnation::{IncarnationCounter, IncarnationError};
 use storage::log::{LogEngine, OpenError};
 
 use super::config::{Engines, HostConfig, LogWriter};
-use super::departure::Departures;
-use super::groups;
+use super::disks::is_unused;
 use super::startup_stores::StartupStores;
 use crate::error::StartError;
 use crate::format::{self, ClusterFormat};
-use crate::node_files::{self, ClusterMap, NodeFiles, is_damage};
+use crate::node_files::{self, ClusterMap, Departure, NodeFiles, is_damage};
 use crate::random;
 use crate::state_machine::SharedView;
 
@@ -31,8 +31,13 @@ pub(super) struct StartupState {
     pub(super) map: MetaState,
     /// Whether this disk has never known a cluster.
     pub(super) is_new: bool,
+    pub(super) found: FoundData,
+}
+
+/// What a start finds of the replicas that this node has, or had.
+pub(super) struct FoundData {
     pub(super) startup_stores: StartupStores,
-    pub(super) departures: Departures,
+    pub(super) departures: BTreeMap<GroupId, Departure>,
     /// The cluster that the node belongs to, if its disks are empty nevertheless.
     pub(super) cluster_of_missing_data: Option<[u8; 16]>,
 }
@@ -103,16 +108,18 @@ pub(super) fn open(engines: &mut Engines, config: &HostConfig) -> Result<Startup
         };
         return Err(StartError::Config(what));
     }
-    let departures = Departures::new(files.departures().map_err(own_files_error)?);
+    let departures = files.departures().map_err(own_files_error)?;
     let restored = StartupStores::open(engines, &log);
     // The cluster map is saved shortly after the cluster is created. So a node without a map may have data, which then
     // is in its log.
-    let is_unused = |raw: u32| groups::is_unused(&log.group(raw));
+    let is_unused = |raw: u32| is_unused(&log.group(raw));
     let is_empty = is_new && log.groups().into_iter().all(is_unused);
     Ok(StartupState {
-        cluster_of_missing_data: config.known_cluster.filter(|_| is_empty),
-        startup_stores: restored,
-        departures,
+        found: FoundData {
+            cluster_of_missing_data: config.known_cluster.filter(|_| is_empty),
+            startup_stores: restored,
+            departures,
+        },
         format,
         log,
         node_files: files,
@@ -122,7 +129,7 @@ pub(super) fn open(engines: &mut Engines, config: &HostConfig) -> Result<Startup
 }
 
 fn has_meta_log(log: &LogEngine) -> bool {
-    !groups::is_unused(&log.group(GroupId::Meta.to_raw()))
+    !is_unused(&log.group(GroupId::Meta.to_raw()))
 }
 
 /// Restores the cluster map from the meta group's state on this disk, and saves it. Empty if there is no such state.

@@ -14,17 +14,22 @@ use std::time::Duration;
 use model::format::Format;
 use model::id::{GroupId, NodeId, ShardId};
 use model::meta::{GroupTarget, MetaCommand, MetaState, NodePhase, NodeRole};
-use model::rebalance::{
-    GroupView, PlacementStep, is_usable, next_steps, replicas_of, step_towards,
-};
+use model::rebalance::{GroupView, PlacementStep, next_steps, replicas_of, step_towards};
 use openraft::ChangeMembers;
-use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, timeout};
 
-use super::admit::ClusterChangeError;
+use super::balance::Balancer;
+use super::change_error::ClusterChangeError;
+use super::cluster_view::ClusterView;
 use super::copies::Copies;
-use super::inner::{Inner, OpenReplica};
-use super::{balance, meta_change};
+use super::core_parts::Core;
+use super::group_view::view;
+use super::lifecycle::Lifecycle;
+use super::links::Links;
+use super::local_node::LocalNode;
+use super::meta_change::MetaChanges;
+use super::peers::PeerTable;
+use super::replicas::{OpenReplica, Replicas};
 use crate::group::barrier;
 use crate::replica::Replica;
 
@@ -34,77 +39,189 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long it may take to learn whether a target is the newest one.
 const TARGET_TIMEOUT: Duration = Duration::from_secs(1);
-/// Entries that a replica may lack and still count as caught up.
-const MAX_LAG: u64 = 64;
 
-/// Reconciles, for as long as the host runs.
-pub(crate) async fn run(inner: Arc<Inner>) {
-    let mut copies = Copies::default();
-    while inner.pause(ROUND_INTERVAL).await {
-        if !inner.map().is_bootstrapped() {
-            continue;
-        }
-        let mut led = inner.open_replicas();
-        led.retain(|opened| opened.replica.role().is_ready_leader);
-        // A group that lacks a voter is copied first.
-        led.sort_by_cached_key(|opened| {
-            let view = view(&inner, &opened.replica);
-            view.voters.is_subset(&view.answering)
-        });
-        for opened in led {
-            advance(&inner, &opened, &mut copies).await;
-        }
-        let leads_meta = inner
-            .meta()
-            .is_some_and(|meta| meta.replica.role().is_ready_leader);
-        if let Some(node) = find_removable(&inner.map()).filter(|_| leads_meta) {
-            report(&inner, MetaCommand::Remove { node }).await;
-        }
-    }
+/// Changes the members of the groups that this node leads.
+pub(super) struct Placement {
+    node: Arc<LocalNode>,
+    lifecycle: Arc<Lifecycle>,
+    cluster: Arc<ClusterView>,
+    links: Arc<Links>,
+    peers: Arc<PeerTable>,
+    replicas: Arc<Replicas>,
+    meta_changes: Arc<MetaChanges>,
+    balancer: Arc<Balancer>,
 }
 
-/// Carries out the next step of a group that this node leads, if there is one.
-async fn advance(inner: &Arc<Inner>, opened: &OpenReplica, copies: &mut Copies) {
-    let (replica, group) = (&opened.replica, opened.replica.parts.group);
-    let next = || {
-        let (map, target) = (inner.map(), usable_target(inner, group));
-        let step = step(&map, &view(inner, replica), target.as_ref());
-        Some((
-            step.filter(|_| replica.role().is_ready_leader)?,
-            target.is_some(),
-        ))
-    };
-    let Some((step, has_target)) = next() else {
-        return;
-    };
-    if let PlacementStep::AddLearner { node, .. } = step
-        && inner.format.applied() >= Format::TARGETS
-        && !always_has(&inner.map(), group, node)
-    {
-        // Only the planner knows which nodes have room.
-        if !has_target {
-            return;
+impl Placement {
+    pub(super) fn new(
+        core: &Core,
+        meta_changes: &Arc<MetaChanges>,
+        balancer: &Arc<Balancer>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(&core.node),
+            lifecycle: Arc::clone(&core.lifecycle),
+            cluster: Arc::clone(&core.cluster),
+            links: Arc::clone(&core.links),
+            peers: Arc::clone(&core.peers),
+            replicas: Arc::clone(&core.replicas),
+            meta_changes: Arc::clone(meta_changes),
+            balancer: Arc::clone(balancer),
+        })
+    }
+
+    /// Reconciles, for as long as the host runs.
+    pub(super) async fn run(self: Arc<Self>) {
+        let mut copies = Copies::default();
+        while self.lifecycle.pause(ROUND_INTERVAL).await {
+            if !self.cluster.map().is_bootstrapped() {
+                continue;
+            }
+            let mut led = self.replicas.open_replicas();
+            led.retain(|opened| opened.replica.role().is_ready_leader);
+            // A group that lacks a voter is copied first.
+            led.sort_by_cached_key(|opened| {
+                let view = view(&self.peers, &opened.replica);
+                view.voters.is_subset(&view.answering)
+            });
+            for opened in led {
+                self.advance(&opened, &mut copies).await;
+            }
+            let leads_meta = self
+                .replicas
+                .meta()
+                .is_some_and(|meta| meta.replica.role().is_ready_leader);
+            if let Some(node) = find_removable(&self.cluster.map()).filter(|_| leads_meta) {
+                self.report(MetaCommand::Remove { node }).await;
+            }
         }
-        // A copy is expensive, so it does not begin on a target that is old.
-        let Some(meta) = inner.meta() else { return };
-        let deadline = Instant::now() + TARGET_TIMEOUT;
-        let is_new = barrier(&meta.replica, inner.reads(), deadline)
-            .await
-            .is_ok();
-        if !is_new || next() != Some((step.clone(), true)) || !copies.may_begin(inner, opened).await
+    }
+
+    /// Carries out the next step of a group that this node leads, if there is one.
+    async fn advance(&self, opened: &OpenReplica, copies: &mut Copies) {
+        let (replica, group) = (&opened.replica, opened.replica.parts.group);
+        let next = || {
+            let (map, target) = (self.cluster.map(), self.replicas.usable_target(group));
+            let step = step(&map, &view(&self.peers, replica), target.as_ref());
+            Some((
+                step.filter(|_| replica.role().is_ready_leader)?,
+                target.is_some(),
+            ))
+        };
+        let Some((step, has_target)) = next() else {
+            return;
+        };
+        if let PlacementStep::AddLearner { node, .. } = step
+            && self.node.format.applied() >= Format::TARGETS
+            && !always_has(&self.cluster.map(), group, node)
         {
-            return;
+            // Only the planner knows which nodes have room.
+            if !has_target {
+                return;
+            }
+            // A copy is expensive, so it does not begin on a target that is old.
+            let Some(meta) = self.replicas.meta() else {
+                return;
+            };
+            let deadline = Instant::now() + TARGET_TIMEOUT;
+            let is_new = barrier(&meta.replica, self.links.reads(), deadline)
+                .await
+                .is_ok();
+            if !is_new
+                || next() != Some((step.clone(), true))
+                || !copies.may_begin(&self.replicas, &self.peers, opened).await
+            {
+                return;
+            }
+        }
+        tracing::info!(?step, "changing the placement of a group");
+        self.carry_out(replica, step, has_target).await;
+    }
+
+    async fn report(&self, command: MetaCommand) {
+        if let Err(error) = self.meta_changes.propose(command).await {
+            tracing::warn!(%error, "placement was not reported");
         }
     }
-    tracing::info!(?step, "changing the placement of a group");
-    carry_out(inner, replica, step, has_target).await;
-}
 
-/// A group's target, unless it has none or an outdated one.
-pub(super) fn usable_target(inner: &Inner, group: GroupId) -> Option<GroupTarget> {
-    inner
-        .target(group)
-        .filter(|target| is_usable(&inner.map(), group, target))
+    async fn carry_out(&self, replica: &Replica, step: PlacementStep, has_target: bool) {
+        let raft = &replica.parts.raft;
+        let group = replica.parts.group;
+        let done = match step {
+            PlacementStep::AddLearner { node, .. } => {
+                let added = raft.add_learner(node.0, (), false);
+                timeout(CHANGE_TIMEOUT, added).await.map(refusal)
+            }
+            PlacementStep::ChangeVoters { voters, .. } if !voters.contains(&self.node.me) => {
+                // The next leader makes the change: a leader that removes itself leaves the group without one for a
+                // while.
+                if !self.balancer.transfer_to_any(replica, &voters).await {
+                    tracing::warn!(%group, "no other node takes the leadership from this one, which has to leave the group");
+                }
+                return;
+            }
+            PlacementStep::ChangeVoters { voters, .. } => {
+                if let Err(error) = self.put_on_record(replica, &voters).await {
+                    tracing::warn!(%group, %error, "new voters are not on record yet");
+                    return;
+                }
+                let voters: BTreeSet<u64> = voters.iter().map(|node| node.0).collect();
+                // In these cases, a node that is no longer a voter stays a learner until `step` drops it.
+                let changed =
+                    raft.change_membership(voters, has_target || group.region().is_none());
+                timeout(CHANGE_TIMEOUT, changed).await.map(refusal)
+            }
+            PlacementStep::DropLearner { node, .. } => {
+                let remove = ChangeMembers::RemoveNodes(BTreeSet::from([node.0]));
+                let changed = raft.change_membership(remove, false);
+                timeout(CHANGE_TIMEOUT, changed).await.map(refusal)
+            }
+            PlacementStep::RecordReplicas { group, replicas } => {
+                return self
+                    .report(MetaCommand::SetReplicas { group, replicas })
+                    .await;
+            }
+            PlacementStep::Remove { node } => {
+                return self.report(MetaCommand::Remove { node }).await;
+            }
+        };
+        match done {
+            Ok(None) => {}
+            // The next round checks the result.
+            Ok(Some(error)) => tracing::warn!(%group, error, "membership was not changed"),
+            Err(_late) => {
+                tracing::warn!(%group, "the change of the membership is not finished yet");
+            }
+        }
+    }
+
+    /// Reports new voters to the meta group before they vote, because the meta group removes a leaving node that no
+    /// group has on record. This node's own copy of the record may be old, if it is leaving too.
+    async fn put_on_record(
+        &self,
+        replica: &Replica,
+        voters: &BTreeSet<NodeId>,
+    ) -> Result<(), ClusterChangeError> {
+        let group = replica.parts.group;
+        let map = self.cluster.map();
+        let recorded = map.replicas.get(&group);
+        if voters
+            .iter()
+            .all(|node| recorded.is_some_and(|nodes| nodes.contains(node)))
+        {
+            return Ok(());
+        }
+        let present = replica.voters();
+        let replicas = present.iter().chain(voters).copied();
+        let replicas: BTreeSet<NodeId> = replicas
+            .filter(|node| map.nodes.contains_key(node))
+            .collect();
+        let replicas = replicas.into_iter().collect();
+        self.meta_changes
+            .propose(MetaCommand::SetReplicas { group, replicas })
+            .await
+            .map(drop)
+    }
 }
 
 /// The next step of one group.
@@ -190,134 +307,6 @@ fn find_removable(map: &MetaState) -> Option<NodeId> {
     leaving.find(|(node, _)| !held(node)).map(|(node, _)| *node)
 }
 
-async fn report(inner: &Arc<Inner>, command: MetaCommand) {
-    if let Err(error) = meta_change::propose(inner, command).await {
-        tracing::warn!(%error, "placement was not reported");
-    }
-}
-
-/// This node, and those that answered its last probe.
-pub(super) fn answering_nodes(inner: &Inner) -> BTreeSet<NodeId> {
-    let peers = inner.peers.lock();
-    let there = peers.iter().filter(|(_, peer)| peer.is_reachable());
-    there.map(|(node, _)| *node).chain([inner.me]).collect()
-}
-
-/// This node, and those that answered one of its last probes.
-pub(super) fn recently_answering(inner: &Inner) -> BTreeSet<NodeId> {
-    let peers = inner.peers.lock();
-    let there = peers.iter().filter(|(_, peer)| peer.answered_recently);
-    there.map(|(node, _)| *node).chain([inner.me]).collect()
-}
-
-/// What the next step of a group that this node leads depends on.
-pub(super) fn view(inner: &Inner, replica: &Replica) -> GroupView {
-    let answering = answering_nodes(inner);
-    let acknowledging = replica.responsive_members();
-    let metrics = replica.parts.raft.metrics();
-    let metrics = metrics.borrow_watched();
-    let membership = metrics.membership_config.membership();
-    let committed =
-        metrics.committed_membership_config.log_id() == metrics.membership_config.log_id();
-    let last = metrics.last_log_index.unwrap_or(0);
-    // A learner that returns to a node may vote only once it has the entry that added it (`departure/`).
-    let added = metrics.membership_config.log_id().map_or(0, |id| id.index);
-    let is_learner = |node: u64| membership.learner_ids().any(|learner| learner == node);
-    let near = |node: u64, matched: u64| {
-        matched.saturating_add(MAX_LAG) >= last && (matched >= added || !is_learner(node))
-    };
-    let mut caught_up: BTreeSet<NodeId> = metrics
-        .replication
-        .iter()
-        .flatten()
-        .filter(|(node, matched)| matched.is_some_and(|id| near(**node, id.index)))
-        .map(|(node, _)| NodeId(*node))
-        .filter(|node| answering.contains(node) && acknowledging.contains(node))
-        .collect();
-    caught_up.insert(replica.parts.me);
-    let configs = membership.get_joint_config();
-    let target = configs.last().filter(|_| committed && configs.len() > 1);
-    GroupView {
-        group: replica.parts.group,
-        voters: membership.voter_ids().map(NodeId).collect(),
-        learners: membership.learner_ids().map(NodeId).collect(),
-        caught_up,
-        answering,
-        stable: committed && configs.len() == 1,
-        unfinished: target.map(|voters| voters.iter().copied().map(NodeId).collect()),
-    }
-}
-
-async fn carry_out(inner: &Arc<Inner>, replica: &Replica, step: PlacementStep, has_target: bool) {
-    let raft = &replica.parts.raft;
-    let group = replica.parts.group;
-    let done = match step {
-        PlacementStep::AddLearner { node, .. } => {
-            let added = raft.add_learner(node.0, (), false);
-            timeout(CHANGE_TIMEOUT, added).await.map(refusal)
-        }
-        PlacementStep::ChangeVoters { voters, .. } if !voters.contains(&inner.me) => {
-            // The next leader makes the change: a leader that removes itself leaves the group without one for a while.
-            if !balance::transfer_to_any(inner, replica, &voters).await {
-                tracing::warn!(%group, "no other node takes the leadership from this one, which has to leave the group");
-            }
-            return;
-        }
-        PlacementStep::ChangeVoters { voters, .. } => {
-            if let Err(error) = put_on_record(inner, replica, &voters).await {
-                tracing::warn!(%group, %error, "new voters are not on record yet");
-                return;
-            }
-            let voters: BTreeSet<u64> = voters.iter().map(|node| node.0).collect();
-            // In these cases, a node that is no longer a voter stays a learner until `step` drops it.
-            let changed = raft.change_membership(voters, has_target || group.region().is_none());
-            timeout(CHANGE_TIMEOUT, changed).await.map(refusal)
-        }
-        PlacementStep::DropLearner { node, .. } => {
-            let remove = ChangeMembers::RemoveNodes(BTreeSet::from([node.0]));
-            let changed = raft.change_membership(remove, false);
-            timeout(CHANGE_TIMEOUT, changed).await.map(refusal)
-        }
-        PlacementStep::RecordReplicas { group, replicas } => {
-            return report(inner, MetaCommand::SetReplicas { group, replicas }).await;
-        }
-        PlacementStep::Remove { node } => return report(inner, MetaCommand::Remove { node }).await,
-    };
-    match done {
-        Ok(None) => {}
-        // The next round checks the result.
-        Ok(Some(error)) => tracing::warn!(%group, error, "membership was not changed"),
-        Err(_late) => tracing::warn!(%group, "the change of the membership is not finished yet"),
-    }
-}
-
-/// Reports new voters to the meta group before they vote, because the meta group removes a leaving node that no group
-/// has on record. This node's own copy of the record may be old, if it is leaving too.
-async fn put_on_record(
-    inner: &Arc<Inner>,
-    replica: &Replica,
-    voters: &BTreeSet<NodeId>,
-) -> Result<(), ClusterChangeError> {
-    let group = replica.parts.group;
-    let map = inner.map();
-    let recorded = map.replicas.get(&group);
-    if voters
-        .iter()
-        .all(|node| recorded.is_some_and(|nodes| nodes.contains(node)))
-    {
-        return Ok(());
-    }
-    let present = replica.voters();
-    let replicas = present.iter().chain(voters).copied();
-    let replicas: BTreeSet<NodeId> = replicas
-        .filter(|node| map.nodes.contains_key(node))
-        .collect();
-    let replicas = replicas.into_iter().collect();
-    meta_change::propose(inner, MetaCommand::SetReplicas { group, replicas })
-        .await
-        .map(drop)
-}
-
 /// Why openraft refused a change; `None` if it did not.
 fn refusal<T, E: std::error::Error>(result: Result<T, E>) -> Option<String> {
     result.err().map(|error| error.to_string())
@@ -374,7 +363,12 @@ mod tests {
             cluster.admit(FIRST, None).await;
         }
         let is_whole = |cluster: &Cluster| {
-            let voters = cluster.host(FIRST).inner.open_replica(shard(0));
+            let voters = cluster
+                .host(FIRST)
+                .parts
+                .core
+                .replicas
+                .open_replica(shard(0));
             let voters = voters.map_or_else(Vec::new, |opened| opened.replica.voters());
             // The node that leads the meta group knows first.
             let maps = cluster.running().into_iter();

@@ -16,9 +16,16 @@ use model::rebalance::REPLICAS;
 use model::rebalance::plan::{Balance, NodeState, PlanGroup, PlanNode, plan};
 use tokio::time::Instant;
 
-use super::inner::Inner;
-use super::load::LoadMeter;
-use super::{bootstrap, meta_change, placement, silence, status};
+use super::cluster_view::ClusterView;
+use super::core_parts::Core;
+use super::lifecycle::Lifecycle;
+use super::load::{LoadMeter, LoadReports};
+use super::local_node::LocalNode;
+use super::meta_change::MetaChanges;
+use super::peers::PeerTable;
+use super::replicas::Replicas;
+use super::silence::Silence;
+use super::status::StatusReporter;
 use crate::metrics;
 
 /// Between two rounds.
@@ -26,138 +33,231 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 /// Between two measurements of the load.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Plans, for as long as the host runs.
-pub(crate) async fn run(inner: Arc<Inner>) {
-    let mut meter = LoadMeter::default();
-    let mut measured: Option<Instant> = None;
-    let mut is_odd_round = false;
-    while inner.pause(ROUND_INTERVAL).await {
-        silence::advance(&inner, ROUND_INTERVAL);
-        let lost = silence::lost_nodes(&inner);
-        is_odd_round = !is_odd_round;
-        if is_odd_round {
-            let lacking = status::under_replicated_shards(&inner);
-            metrics::set_placement(status::moving_groups(&inner), lacking, lost.len());
-        }
-        let leads = inner
-            .meta()
-            .is_some_and(|meta| meta.replica.role().is_ready_leader);
-        if !leads || inner.format.applied() < Format::TARGETS || !bootstrap::is_created(&inner) {
-            (meter, measured) = (LoadMeter::default(), None);
-            continue;
-        }
-        let mut balance = Balance::Counts;
-        if measured.is_none_or(|at| at.elapsed() >= MEASURE_INTERVAL.min(inner.tuning.load_window))
-        {
-            measured = Some(Instant::now());
-            if meter.measure(&inner).await {
-                balance = Balance::CountsAndLoad;
+/// Decides where the groups should be, while this node leads the meta group.
+pub(super) struct Planner {
+    node: Arc<LocalNode>,
+    lifecycle: Arc<Lifecycle>,
+    cluster: Arc<ClusterView>,
+    peers: Arc<PeerTable>,
+    replicas: Arc<Replicas>,
+    silence: Arc<Silence>,
+    meta_changes: Arc<MetaChanges>,
+    status: Arc<StatusReporter>,
+    load_reports: Arc<LoadReports>,
+}
+
+impl Planner {
+    pub(super) fn new(
+        core: &Core,
+        silence: &Arc<Silence>,
+        meta_changes: &Arc<MetaChanges>,
+        status: &Arc<StatusReporter>,
+        load_reports: &Arc<LoadReports>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(&core.node),
+            lifecycle: Arc::clone(&core.lifecycle),
+            cluster: Arc::clone(&core.cluster),
+            peers: Arc::clone(&core.peers),
+            replicas: Arc::clone(&core.replicas),
+            silence: Arc::clone(silence),
+            meta_changes: Arc::clone(meta_changes),
+            status: Arc::clone(status),
+            load_reports: Arc::clone(load_reports),
+        })
+    }
+
+    /// Plans, for as long as the host runs.
+    pub(super) async fn run(self: Arc<Self>) {
+        let mut meter = LoadMeter::default();
+        let mut measured: Option<Instant> = None;
+        let mut is_odd_round = false;
+        while self.lifecycle.pause(ROUND_INTERVAL).await {
+            self.silence.advance(ROUND_INTERVAL);
+            let lost = self.silence.lost_nodes();
+            is_odd_round = !is_odd_round;
+            if is_odd_round {
+                let lacking = self.status.under_replicated_shards();
+                metrics::set_placement(self.status.moving_groups(), lacking, lost.len());
             }
-        }
-        for command in commands(&inner, &meter, &lost, balance) {
-            tracing::info!(?command, "the planner changes the cluster");
-            if let Err(error) = meta_change::propose(&inner, command).await {
-                tracing::warn!(%error, "the planner's change was not made");
-                break;
+            let leads = self
+                .replicas
+                .meta()
+                .is_some_and(|meta| meta.replica.role().is_ready_leader);
+            if !leads || self.node.format.applied() < Format::TARGETS || !self.cluster.is_created()
+            {
+                (meter, measured) = (LoadMeter::default(), None);
+                continue;
+            }
+            let mut balance = Balance::Counts;
+            if measured
+                .is_none_or(|at| at.elapsed() >= MEASURE_INTERVAL.min(self.node.tuning.load_window))
+            {
+                measured = Some(Instant::now());
+                if meter.measure(&self.load_reports).await {
+                    balance = Balance::CountsAndLoad;
+                }
+            }
+            for command in self.commands(&meter, &lost, balance) {
+                tracing::info!(?command, "the planner changes the cluster");
+                if let Err(error) = self.meta_changes.propose(command).await {
+                    tracing::warn!(%error, "the planner's change was not made");
+                    break;
+                }
             }
         }
     }
-}
 
-/// The changes of one round.
-fn commands(
-    inner: &Inner,
-    meter: &LoadMeter,
-    lost: &BTreeSet<NodeId>,
-    balance: Balance,
-) -> Vec<MetaCommand> {
-    let (map, Some(meta)) = (inner.map(), inner.meta()) else {
-        return Vec::new();
-    };
-    let states = node_states(inner, &map, lost);
-    let node = |(id, record): (&NodeId, &NodeRecord)| {
-        Some(PlanNode {
-            id: *id,
-            zone: record.address.zone.clone(),
-            state: *states.get(id)?,
-            free_bytes: meter.free_bytes(*id),
-        })
-    };
-    let group = |id: GroupId| PlanGroup {
-        id,
-        replicas: map.replicas.get(&id).cloned().unwrap_or_default(),
-        target: inner.target(id),
-        load: meter.load(id),
-    };
-    let mut targets = Vec::new();
-    let mut all_nodes = Vec::new();
-    let voting = map.voting_regions(GroupId::Meta);
-    // With several regions, each further voter of the meta group would be far away.
-    let mut meta_replicas = REPLICAS;
-    for (region, record) in map
-        .regions
-        .iter()
-        .filter(|(region, _)| !map.is_founding(**region))
-    {
-        let Some(replicas) = inner.region_replicas(*region).map(usize::from) else {
+    /// The changes of one round.
+    fn commands(
+        &self,
+        meter: &LoadMeter,
+        lost: &BTreeSet<NodeId>,
+        balance: Balance,
+    ) -> Vec<MetaCommand> {
+        let (map, Some(meta)) = (self.cluster.map(), self.replicas.meta()) else {
             return Vec::new();
         };
-        if voting.len() == 1 && voting.contains(region) {
-            meta_replicas = replicas;
+        let states = self.node_states(&map, lost);
+        let node = |(id, record): (&NodeId, &NodeRecord)| {
+            Some(PlanNode {
+                id: *id,
+                zone: record.address.zone.clone(),
+                state: *states.get(id)?,
+                free_bytes: meter.free_bytes(*id),
+            })
+        };
+        let group = |id: GroupId| PlanGroup {
+            id,
+            replicas: map.replicas.get(&id).cloned().unwrap_or_default(),
+            target: self.replicas.target(id),
+            load: meter.load(id),
+        };
+        let mut targets = Vec::new();
+        let mut all_nodes = Vec::new();
+        let voting = map.voting_regions(GroupId::Meta);
+        // With several regions, each further voter of the meta group would be far away.
+        let mut meta_replicas = REPLICAS;
+        for (region, record) in map
+            .regions
+            .iter()
+            .filter(|(region, _)| !map.is_founding(**region))
+        {
+            let Some(replicas) = self.replicas.region_replicas(*region).map(usize::from) else {
+                return Vec::new();
+            };
+            if voting.len() == 1 && voting.contains(region) {
+                meta_replicas = replicas;
+            }
+            let of_region = map.nodes.iter().filter(|(_, it)| it.region == *region);
+            let nodes: Vec<PlanNode> = of_region.filter_map(node).collect();
+            let shards: Vec<PlanGroup> = shard_groups(*region, record.shards).map(group).collect();
+            targets.extend(plan(&nodes, &shards, replicas, balance));
+            targets.extend(plan(
+                &nodes,
+                &[group(directory_group(*region))],
+                replicas,
+                Balance::Counts,
+            ));
+            // The meta group must survive the loss of a region, so with several regions each is one zone for it.
+            let zone = (voting.len() > 1).then(|| region.get().to_string());
+            let in_zone = |node: PlanNode| PlanNode {
+                zone: zone.clone().unwrap_or(node.zone),
+                // The vote of a lost region moves at once. Otherwise one more silent voter would end the leases of all
+                // regions.
+                state: match node.state {
+                    _ if !voting.contains(region) => NodeState::Leaving,
+                    NodeState::Silent if map.is_lost(*region) => NodeState::Lost,
+                    state => state,
+                },
+                ..node
+            };
+            all_nodes.extend(nodes.into_iter().map(in_zone));
         }
-        let of_region = map.nodes.iter().filter(|(_, it)| it.region == *region);
-        let nodes: Vec<PlanNode> = of_region.filter_map(node).collect();
-        let shards: Vec<PlanGroup> = shard_groups(*region, record.shards).map(group).collect();
-        targets.extend(plan(&nodes, &shards, replicas, balance));
+        // The record of a new cluster has the nodes of its first region, which are not the voters.
+        let meta_group = PlanGroup {
+            replicas: meta.replica.voters(),
+            ..group(GroupId::Meta)
+        };
+        let meta_nodes = meta_nodes(&map, &meta_group.replicas, &all_nodes);
         targets.extend(plan(
-            &nodes,
-            &[group(directory_group(*region))],
-            replicas,
+            &meta_nodes,
+            &[meta_group],
+            meta_replicas,
             Balance::Counts,
         ));
-        // The meta group must survive the loss of a region, so with several regions each is one zone for it.
-        let zone = (voting.len() > 1).then(|| region.get().to_string());
-        let in_zone = |node: PlanNode| PlanNode {
-            zone: zone.clone().unwrap_or(node.zone),
-            // The vote of a lost region moves at once. Otherwise one more silent voter would end the leases of all regions.
-            state: match node.state {
-                _ if !voting.contains(region) => NodeState::Leaving,
-                NodeState::Silent if map.is_lost(*region) => NodeState::Lost,
-                state => state,
-            },
-            ..node
+        for id in map.records.regions.keys().copied() {
+            let (nodes, replicas) = self.record_nodes(&map, id, &all_nodes);
+            targets.extend(plan(&nodes, &[group(id)], replicas, Balance::Counts));
+        }
+        let limit = self.node.tuning.remove_edges_after;
+        let edges = limit
+            .into_iter()
+            .flat_map(|limit| self.silence.silent_for(NodeRole::Edge, limit));
+        let edges = edges.filter(|node| self.cluster.phase(*node) != Some(NodePhase::Leaving));
+        let set = (!targets.is_empty()).then_some(MetaCommand::SetTargets(targets));
+        set.into_iter()
+            .chain(edges.map(|node| MetaCommand::Leave { node }))
+            .collect()
+    }
+
+    /// The nodes as the planner sees them for a record group, and the group's number of voters. A vote goes only to a
+    /// node that has a replica anyway.
+    fn record_nodes(
+        &self,
+        map: &MetaState,
+        group: GroupId,
+        all: &[PlanNode],
+    ) -> (Vec<PlanNode>, usize) {
+        let regions = map.voting_regions(group);
+        let only = regions.first().filter(|_| regions.len() == 1);
+        let mut nodes = all.to_vec();
+        for node in &mut nodes {
+            let Some(record) = map.nodes.get(&node.id) else {
+                continue;
+            };
+            if only.is_some() {
+                node.zone.clone_from(&record.address.zone);
+            }
+            if !regions.contains(&record.region) {
+                node.state = NodeState::Leaving;
+            } else if node.state == NodeState::Open && !map.keeps_records(group, node.id) {
+                node.state = NodeState::Full;
+            }
+        }
+        (
+            nodes,
+            only.and_then(|region| self.replicas.region_replicas(*region))
+                .map_or(REPLICAS, usize::from),
+        )
+    }
+
+    /// What the planner may do with each node that stores sessions.
+    fn node_states(&self, map: &MetaState, lost: &BTreeSet<NodeId>) -> BTreeMap<NodeId, NodeState> {
+        let answering = self.peers.recently_answering();
+        let waiting = waiting_for_replacement(map, lost, &answering);
+        let state = |node: NodeId, phase: NodePhase| match phase {
+            NodePhase::Leaving => NodeState::Leaving,
+            NodePhase::Draining | NodePhase::Retiring => NodeState::Draining,
+            NodePhase::Active if lost.contains(&node) && !waiting.contains(&node) => {
+                NodeState::Lost
+            }
+            NodePhase::Active if !answering.contains(&node) => NodeState::Silent,
+            NodePhase::Active if self.peers.is_disk_short(node) => NodeState::Full,
+            NodePhase::Active => NodeState::Open,
         };
-        all_nodes.extend(nodes.into_iter().map(in_zone));
+        let stores = map
+            .nodes
+            .iter()
+            .filter(|(_, it)| it.role == NodeRole::Store);
+        stores
+            .map(|(node, it)| (*node, state(*node, it.phase)))
+            .collect()
     }
-    // The record of a new cluster has the nodes of its first region, which are not the voters.
-    let meta_group = PlanGroup {
-        replicas: meta.replica.voters(),
-        ..group(GroupId::Meta)
-    };
-    let meta_nodes = meta_nodes(&map, &meta_group.replicas, &all_nodes);
-    targets.extend(plan(
-        &meta_nodes,
-        &[meta_group],
-        meta_replicas,
-        Balance::Counts,
-    ));
-    for id in map.records.regions.keys().copied() {
-        let (nodes, replicas) = record_nodes(inner, &map, id, &all_nodes);
-        targets.extend(plan(&nodes, &[group(id)], replicas, Balance::Counts));
-    }
-    let limit = inner.tuning.remove_edges_after;
-    let edges = limit
-        .into_iter()
-        .flat_map(|limit| silence::silent_for(inner, NodeRole::Edge, limit));
-    let edges = edges.filter(|node| inner.phase(*node) != Some(NodePhase::Leaving));
-    let set = (!targets.is_empty()).then_some(MetaCommand::SetTargets(targets));
-    set.into_iter()
-        .chain(edges.map(|node| MetaCommand::Leave { node }))
-        .collect()
 }
 
-/// The nodes as the planner sees them for the meta group. Of two regions, the first one has the majority, as it has in the
-/// record group. Otherwise the cluster would need both.
+/// The nodes as the planner sees them for the meta group. Of two regions, the first one has the majority, as it has in
+/// the record group. Otherwise the cluster would need both.
 fn meta_nodes(map: &MetaState, voters: &[NodeId], all: &[PlanNode]) -> Vec<PlanNode> {
     let mut nodes = all.to_vec();
     if let [first, second] = map.voting_regions(GroupId::Meta)[..] {
@@ -180,62 +280,6 @@ fn meta_nodes(map: &MetaState, voters: &[NodeId], all: &[PlanNode]) -> Vec<PlanN
         }
     }
     nodes
-}
-
-/// The nodes as the planner sees them for a record group, and the group's number of voters. A vote goes only to a node
-/// that has a replica anyway.
-fn record_nodes(
-    inner: &Inner,
-    map: &MetaState,
-    group: GroupId,
-    all: &[PlanNode],
-) -> (Vec<PlanNode>, usize) {
-    let regions = map.voting_regions(group);
-    let only = regions.first().filter(|_| regions.len() == 1);
-    let mut nodes = all.to_vec();
-    for node in &mut nodes {
-        let Some(record) = map.nodes.get(&node.id) else {
-            continue;
-        };
-        if only.is_some() {
-            node.zone.clone_from(&record.address.zone);
-        }
-        if !regions.contains(&record.region) {
-            node.state = NodeState::Leaving;
-        } else if node.state == NodeState::Open && !map.keeps_records(group, node.id) {
-            node.state = NodeState::Full;
-        }
-    }
-    (
-        nodes,
-        only.and_then(|region| inner.region_replicas(*region))
-            .map_or(REPLICAS, usize::from),
-    )
-}
-
-/// What the planner may do with each node that stores sessions.
-fn node_states(
-    inner: &Inner,
-    map: &MetaState,
-    lost: &BTreeSet<NodeId>,
-) -> BTreeMap<NodeId, NodeState> {
-    let answering = placement::recently_answering(inner);
-    let waiting = waiting_for_replacement(map, lost, &answering);
-    let state = |node: NodeId, phase: NodePhase| match phase {
-        NodePhase::Leaving => NodeState::Leaving,
-        NodePhase::Draining | NodePhase::Retiring => NodeState::Draining,
-        NodePhase::Active if lost.contains(&node) && !waiting.contains(&node) => NodeState::Lost,
-        NodePhase::Active if !answering.contains(&node) => NodeState::Silent,
-        NodePhase::Active if inner.is_disk_short(node) => NodeState::Full,
-        NodePhase::Active => NodeState::Open,
-    };
-    let stores = map
-        .nodes
-        .iter()
-        .filter(|(_, it)| it.role == NodeRole::Store);
-    stores
-        .map(|(node, it)| (*node, state(*node, it.phase)))
-        .collect()
 }
 
 /// The lost nodes that wait while another one of their region is replaced. A group without a majority cannot replace a

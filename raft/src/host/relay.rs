@@ -19,7 +19,11 @@ use model::format::Format;
 use model::id::NodeId;
 use tokio::time::Instant;
 
-use super::inner::Inner;
+use super::cluster_view::ClusterView;
+use super::core_parts::Core;
+use super::links::Links;
+use super::local_node::LocalNode;
+use super::peers::PeerTable;
 use super::permission;
 use crate::transport::{Call, CallError, Kind, RemoteError, Request};
 use crate::{kinds, metrics};
@@ -71,126 +75,143 @@ fn unwrap(mut bytes: Bytes) -> Option<(RelayHeader, Bytes)> {
     Some((header, bytes))
 }
 
-/// The nearest node that can relay a call of this kind to `to`, and the round trip to it. `None` while `to` answers
-/// this node.
-fn nearest_relay(inner: &Inner, to: NodeId, kind: Kind) -> Option<(Duration, NodeId)> {
-    if !inner.peers.lock().get(&to)?.is_silent() {
-        return None;
-    }
-    let (others, map) = (inner.other_nodes(), inner.map());
-    let may_pass =
-        |node: &&NodeId| kind != kinds::META || permission::stores_sessions(&map, **node);
-    let peers = inner.peers.lock();
-    let known = others
-        .iter()
-        .filter(may_pass)
-        .filter_map(|node| Some((node, peers.get(node)?)));
-    let reach =
-        known.filter(|(_, peer)| peer.answered_recently && peer.reachable_nodes.contains(&to));
-    let relays = reach
-        .filter_map(|(node, peer)| Some((peer, peer.round_trips.median_and_jitter()?.0, *node)));
-    // A node that missed the last probe may be gone, so it comes last.
-    let best = relays.min_by_key(|(peer, far, node)| (!peer.is_reachable(), *far, *node));
-    best.map(|(_, far, node)| (far, node))
+/// Sends calls through other nodes, and passes theirs on.
+pub(super) struct Relay {
+    node: Arc<LocalNode>,
+    cluster: Arc<ClusterView>,
+    links: Arc<Links>,
+    peers: Arc<PeerTable>,
 }
 
-/// Calls a node, through a relay if this node does not reach it.
-pub(crate) async fn call(inner: &Inner, to: NodeId, mut call: Call) -> Result<Bytes, CallError> {
-    let began = Instant::now();
-    if let Some((round_trip, relay)) = nearest_relay(inner, to, call.kind) {
-        metrics::call_relayed();
-        let timeout = call.timeout.saturating_sub(round_trip + RELAY_MARGIN);
-        let header = RelayHeader {
-            from: inner.me,
-            to,
-            kind: call.kind.0,
-            timeout_millis: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
-        };
-        let body = wrap(&header, &call.body);
-        let relayed = Call {
-            kind: kinds::RELAY,
-            body,
-            ..call.clone()
-        };
-        let answer = inner.transport().peer(relay).call(relayed).await;
-        let is_sent = match &answer {
-            Ok(_) => true,
-            Err(CallError::Remote(error)) => error.code != kinds::NOT_RELAYED,
-            Err(error) => error.outcome_unknown(),
-        };
-        if is_sent {
-            return answer;
-        }
-        call.timeout = call.timeout.saturating_sub(began.elapsed());
+impl Relay {
+    pub(super) fn new(core: &Core) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(&core.node),
+            cluster: Arc::clone(&core.cluster),
+            links: Arc::clone(&core.links),
+            peers: Arc::clone(&core.peers),
+        })
     }
-    inner.transport().peer(to).call(call).await
-}
 
-/// Reads a relayed call.
-///
-/// # Errors
-/// When it is malformed, was relayed before, was relayed by an edge that may not do so, or comes from a node that was
-/// removed.
-pub(crate) fn receive(inner: &Inner, request: Request) -> Result<RelayedCall, RemoteError> {
-    let whole = request.body.clone();
-    let malformed = || RemoteError::code(kinds::BAD_MESSAGE);
-    let (header, body) = unwrap(request.body).ok_or_else(malformed)?;
-    if header.to == inner.me {
-        let map = inner.map();
-        if map.removed.contains(&header.from) {
-            return Err(RemoteError::code(kinds::NOT_READY));
+    /// The nearest node that can relay a call of this kind to `to`, and the round trip to it. `None` while `to` answers
+    /// this node.
+    fn nearest_relay(&self, to: NodeId, kind: Kind) -> Option<(Duration, NodeId)> {
+        if !self.peers.lock().get(&to)?.is_silent() {
+            return None;
         }
-        // Until format 8, nodes that run an older version may still relay these calls through an edge.
-        let is_checked = inner.format.applied() >= Format::EDGE_LIMITS;
-        if is_checked
-            && Kind(header.kind) == kinds::META
-            && !permission::stores_sessions(&map, request.from)
-        {
+        let (others, map) = (self.cluster.other_nodes(), self.cluster.map());
+        let may_pass =
+            |node: &&NodeId| kind != kinds::META || permission::stores_sessions(&map, **node);
+        let peers = self.peers.lock();
+        let known = others
+            .iter()
+            .filter(may_pass)
+            .filter_map(|node| Some((node, peers.get(node)?)));
+        let reach =
+            known.filter(|(_, peer)| peer.answered_recently && peer.reachable_nodes.contains(&to));
+        let relays = reach.filter_map(|(node, peer)| {
+            Some((peer, peer.round_trips.median_and_jitter()?.0, *node))
+        });
+        // A node that missed the last probe may be gone, so it comes last.
+        let best = relays.min_by_key(|(peer, far, node)| (!peer.is_reachable(), *far, *node));
+        best.map(|(_, far, node)| (far, node))
+    }
+
+    /// Calls a node, through a relay if this node does not reach it.
+    pub(super) async fn call(&self, to: NodeId, mut call: Call) -> Result<Bytes, CallError> {
+        let began = Instant::now();
+        if let Some((round_trip, relay)) = self.nearest_relay(to, call.kind) {
+            metrics::call_relayed();
+            let timeout = call.timeout.saturating_sub(round_trip + RELAY_MARGIN);
+            let header = RelayHeader {
+                from: self.node.me,
+                to,
+                kind: call.kind.0,
+                timeout_millis: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
+            };
+            let body = wrap(&header, &call.body);
+            let relayed = Call {
+                kind: kinds::RELAY,
+                body,
+                ..call.clone()
+            };
+            let answer = self.links.transport().peer(relay).call(relayed).await;
+            let is_sent = match &answer {
+                Ok(_) => true,
+                Err(CallError::Remote(error)) => error.code != kinds::NOT_RELAYED,
+                Err(error) => error.outcome_unknown(),
+            };
+            if is_sent {
+                return answer;
+            }
+            call.timeout = call.timeout.saturating_sub(began.elapsed());
+        }
+        self.links.transport().peer(to).call(call).await
+    }
+
+    /// Reads a relayed call.
+    ///
+    /// # Errors
+    /// When it is malformed, was relayed before, was relayed by an edge that may not do so, or comes from a node that
+    /// was removed.
+    pub(super) fn receive(&self, request: Request) -> Result<RelayedCall, RemoteError> {
+        let whole = request.body.clone();
+        let malformed = || RemoteError::code(kinds::BAD_MESSAGE);
+        let (header, body) = unwrap(request.body).ok_or_else(malformed)?;
+        if header.to == self.node.me {
+            let map = self.cluster.map();
+            if map.removed.contains(&header.from) {
+                return Err(RemoteError::code(kinds::NOT_READY));
+            }
+            // Until format 8, nodes that run an older version may still relay these calls through an edge.
+            let is_checked = self.node.format.applied() >= Format::EDGE_LIMITS;
+            if is_checked
+                && Kind(header.kind) == kinds::META
+                && !permission::stores_sessions(&map, request.from)
+            {
+                return Err(RemoteError::code(kinds::NOT_RELAYED));
+            }
+            return Ok(RelayedCall::ForThisNode(Request {
+                from: header.from,
+                lane: request.lane,
+                kind: Kind(header.kind),
+                group: request.group,
+                body,
+            }));
+        }
+        if header.from != request.from {
             return Err(RemoteError::code(kinds::NOT_RELAYED));
         }
-        return Ok(RelayedCall::ForThisNode(Request {
-            from: header.from,
-            lane: request.lane,
-            kind: Kind(header.kind),
-            group: request.group,
-            body,
-        }));
+        Ok(RelayedCall::Forward(ForwardedCall {
+            to: header.to,
+            call: Call {
+                lane: request.lane,
+                kind: kinds::RELAY,
+                group: request.group,
+                body: whole,
+                timeout: Duration::from_millis(header.timeout_millis),
+            },
+        }))
     }
-    if header.from != request.from {
-        return Err(RemoteError::code(kinds::NOT_RELAYED));
-    }
-    Ok(RelayedCall::Forward(ForwardedCall {
-        to: header.to,
-        call: Call {
-            lane: request.lane,
-            kind: kinds::RELAY,
-            group: request.group,
-            body: whole,
-            timeout: Duration::from_millis(header.timeout_millis),
-        },
-    }))
-}
 
-/// Sends a relayed call on to its target, and returns the answer.
-pub(crate) async fn forward(
-    inner: Arc<Inner>,
-    further: ForwardedCall,
-) -> Result<Bytes, RemoteError> {
-    let ForwardedCall { to, call } = further;
-    let is_reached = inner
-        .peers
-        .lock()
-        .get(&to)
-        .is_some_and(|it| it.answered_recently);
-    if !is_reached {
-        return Err(RemoteError::code(kinds::NOT_RELAYED));
+    /// Sends a relayed call on to its target, and returns the answer.
+    pub(super) async fn forward(&self, further: ForwardedCall) -> Result<Bytes, RemoteError> {
+        let ForwardedCall { to, call } = further;
+        let is_reached = self
+            .peers
+            .lock()
+            .get(&to)
+            .is_some_and(|it| it.answered_recently);
+        if !is_reached {
+            return Err(RemoteError::code(kinds::NOT_RELAYED));
+        }
+        let answer = self.links.transport().peer(to).call(call).await;
+        answer.map_err(|error| match error {
+            CallError::Remote(error) => error,
+            error if error.outcome_unknown() => RemoteError::code(RemoteError::DROPPED),
+            _ => RemoteError::code(kinds::NOT_RELAYED),
+        })
     }
-    let answer = inner.transport().peer(to).call(call).await;
-    answer.map_err(|error| match error {
-        CallError::Remote(error) => error,
-        error if error.outcome_unknown() => RemoteError::code(RemoteError::DROPPED),
-        _ => RemoteError::code(kinds::NOT_RELAYED),
-    })
 }
 
 #[cfg(test)]
@@ -199,7 +220,8 @@ mod tests {
     use model::meta::{MetaCommand, MetaOutcome, NodeAddress, NodePhase, NodeRole, TenantCommand};
 
     use super::*;
-    use crate::host::{ClusterChangeError, TokenScope, admit, meta_change};
+    use crate::host::change_error::ClusterChangeError;
+    use crate::host::token::TokenScope;
     use crate::node_files::{self, ClusterMap};
     use crate::testing::{Cluster, region, shard};
     use crate::transport::Lane;
@@ -209,11 +231,15 @@ mod tests {
 
     /// Adds an edge to a cluster, and starts it.
     async fn add_edge(cluster: &mut Cluster) -> NodeId {
-        let inner = Arc::clone(&cluster.host(ONE).inner);
-        let is_made = |cluster: &Cluster| cluster.host(ONE).inner.map().is_bootstrapped();
+        let parts = Arc::clone(&cluster.host(ONE).parts);
+        let is_made =
+            |cluster: &Cluster| cluster.host(ONE).parts.core.cluster.map().is_bootstrapped();
         cluster.until("the cluster is created", is_made).await;
         let any = TokenScope::default();
-        let token = admit::create_join_token(&inner, Duration::from_mins(1), any, 1).await;
+        let token = parts
+            .admissions
+            .create_join_token(Duration::from_mins(1), any, 1)
+            .await;
         let command = MetaCommand::Admit {
             request: RequestId([1; 16]),
             token: token.unwrap().hash(any),
@@ -225,16 +251,16 @@ mod tests {
             replaces: None,
             role: NodeRole::Edge,
         };
-        let admitted = meta_change::propose(&inner, command).await.unwrap();
+        let admitted = parts.meta_changes.propose(command).await.unwrap();
         let MetaOutcome::Admitted(edge) = admitted else {
             panic!("{admitted:?}")
         };
         let is_known = |cluster: &Cluster| {
             let mut nodes = cluster.running().into_iter();
-            nodes.all(|node| cluster.host(node).inner.is_edge(edge))
+            nodes.all(|node| cluster.host(node).parts.core.cluster.is_edge(edge))
         };
         cluster.until("all nodes know the edge", is_known).await;
-        let meta = (*inner.map()).clone();
+        let meta = (*parts.core.cluster.map()).clone();
         cluster.add(edge);
         node_files::save_joined_map(&*cluster.own_disk(edge), &ClusterMap { node: edge, meta })
             .unwrap();
@@ -271,7 +297,9 @@ mod tests {
         let edge = add_edge(&mut cluster).await;
         let writes_newest = |cluster: &Cluster| {
             let mut nodes = cluster.running().into_iter();
-            nodes.all(|node| cluster.host(node).inner.format.applied() >= Format::EDGE_LIMITS)
+            nodes.all(|node| {
+                cluster.host(node).parts.core.node.format.applied() >= Format::EDGE_LIMITS
+            })
         };
         let what = "the format is the one in which edges are limited";
         cluster.until(what, writes_newest).await;
@@ -317,9 +345,9 @@ mod tests {
             plan: "enterprise".to_owned(),
             regions: Vec::new(),
         });
-        let made = meta_change::propose(&cluster.host(edge).inner, make).await;
+        let made = cluster.host(edge).parts.meta_changes.propose(make).await;
         assert!(matches!(made, Ok(MetaOutcome::Tenant(_))), "{made:?}");
-        let map = cluster.host(ONE).inner.map();
+        let map = cluster.host(ONE).parts.core.cluster.map();
         assert_eq!(map.nodes[&THREE].phase, NodePhase::Active);
         cluster.stop_all().await;
     }

@@ -10,7 +10,12 @@ use model::codec;
 use model::id::NodeId;
 use openraft::async_runtime::watch::WatchReceiver as _;
 
-use super::inner::Inner;
+use super::cluster_view::ClusterView;
+use super::core_parts::Core;
+use super::lifecycle::Lifecycle;
+use super::links::Links;
+use super::local_node::LocalNode;
+use super::replicas::Replicas;
 use crate::kinds;
 use crate::replica::Replica;
 use crate::transport::{Call, Lane, RemoteError, Request};
@@ -31,56 +36,83 @@ pub(super) struct Release {
     pub(super) index: u64,
 }
 
-/// Asks the nodes that have the group on record. Only its leader can release the replica, unless the group was given up.
-pub(super) async fn ask(inner: &Inner, replica: &Replica) -> Option<Release> {
-    let group = replica.parts.group;
-    if inner.map().is_dropped(group) {
-        return Some(Release {
-            leadership: (0, 0),
-            index: 0,
-        });
-    }
-    let nodes = inner.map().replicas.get(&group)?.clone();
-    let ask_node = |node: NodeId| async move {
-        let call = Call {
-            lane: Lane::Control,
-            kind: kinds::RELEASE,
-            group,
-            body: Bytes::new(),
-            timeout: ANSWER_TIMEOUT,
-        };
-        let answer = inner.transport().peer(node).call(call).await.ok()?;
-        codec::decode::<Release>(&answer).ok()
-    };
-    let others = nodes
-        .into_iter()
-        .filter(|node| *node != inner.me && !inner.is_edge(*node));
-    let mut releases = join_all(others.map(ask_node)).await.into_iter().flatten();
-    releases.find(|release| release.index >= replica.parts.progress.applied_index())
+/// Asks leaders for the release of replicas, and answers as a leader.
+pub(super) struct Releases {
+    node: Arc<LocalNode>,
+    lifecycle: Arc<Lifecycle>,
+    cluster: Arc<ClusterView>,
+    links: Arc<Links>,
+    replicas: Arc<Replicas>,
 }
 
-/// Answers [`ask`].
-pub(super) async fn answer(inner: &Arc<Inner>, request: &Request) -> Result<Bytes, RemoteError> {
-    let refusal = || RemoteError::code(kinds::NOT_DONE);
-    let opened = inner.open_replica(request.group).ok_or_else(refusal)?;
-    let replica = &opened.replica;
-    let term = replica.term();
-    if !replica.role().is_ready_leader || replica.members().contains(&request.from) {
-        return Err(refusal());
+impl Releases {
+    pub(super) fn new(core: &Core) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(&core.node),
+            lifecycle: Arc::clone(&core.lifecycle),
+            cluster: Arc::clone(&core.cluster),
+            links: Arc::clone(&core.links),
+            replicas: Arc::clone(&core.replicas),
+        })
     }
-    let visible = replica
-        .read_index()
-        .await
-        .map_err(|_not_confirmed| refusal())?;
-    let deadline = tokio::time::Instant::now() + HOLD_TIMEOUT;
-    loop {
-        if let Some(release) =
-            release(replica, request.from, visible).filter(|it| it.leadership.0 == term)
-        {
-            return Ok(codec::encode(&release));
+
+    /// Asks the nodes that have the group on record. Only its leader can release the replica, unless the group was
+    /// given up.
+    pub(super) async fn ask(&self, replica: &Replica) -> Option<Release> {
+        let group = replica.parts.group;
+        if self.cluster.map().is_dropped(group) {
+            return Some(Release {
+                leadership: (0, 0),
+                index: 0,
+            });
         }
-        if tokio::time::Instant::now() >= deadline || !inner.pause(HOLD_CHECK_INTERVAL).await {
+        let nodes = self.cluster.map().replicas.get(&group)?.clone();
+        let ask_node = |node: NodeId| async move {
+            let call = Call {
+                lane: Lane::Control,
+                kind: kinds::RELEASE,
+                group,
+                body: Bytes::new(),
+                timeout: ANSWER_TIMEOUT,
+            };
+            let answer = self.links.transport().peer(node).call(call).await.ok()?;
+            codec::decode::<Release>(&answer).ok()
+        };
+        let others = nodes
+            .into_iter()
+            .filter(|node| *node != self.node.me && !self.cluster.is_edge(*node));
+        let mut releases = join_all(others.map(ask_node)).await.into_iter().flatten();
+        releases.find(|release| release.index >= replica.parts.progress.applied_index())
+    }
+
+    /// Answers [`Releases::ask`].
+    pub(super) async fn answer(&self, request: &Request) -> Result<Bytes, RemoteError> {
+        let refusal = || RemoteError::code(kinds::NOT_DONE);
+        let opened = self
+            .replicas
+            .open_replica(request.group)
+            .ok_or_else(refusal)?;
+        let replica = &opened.replica;
+        let term = replica.term();
+        if !replica.role().is_ready_leader || replica.members().contains(&request.from) {
             return Err(refusal());
+        }
+        let visible = replica
+            .read_index()
+            .await
+            .map_err(|_not_confirmed| refusal())?;
+        let deadline = tokio::time::Instant::now() + HOLD_TIMEOUT;
+        loop {
+            if let Some(release) =
+                release(replica, request.from, visible).filter(|it| it.leadership.0 == term)
+            {
+                return Ok(codec::encode(&release));
+            }
+            if tokio::time::Instant::now() >= deadline
+                || !self.lifecycle.pause(HOLD_CHECK_INTERVAL).await
+            {
+                return Err(refusal());
+            }
         }
     }
 }

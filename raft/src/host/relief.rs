@@ -1,17 +1,37 @@
 //! Decides whether a node with a slow processor gives up its leaderships.
 //!
-//! That helps if the node alone is slow. If the region has too much load, it harms: the nodes that take over become slow
-//! in turn, the first one recovers because it is idle, and all leaderships go from node to node together. So a node gives
-//! them up only if the others have time, and if most nodes of the region still lead then.
+//! That helps if the node alone is slow. If the region has too much load, it harms: the nodes that take over become
+//! slow in turn, the first one recovers because it is idle, and all leaderships go from node to node together. So a
+//! node gives them up only if the others have time, and if most nodes of the region still lead then.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::health::Speed;
-
 /// After other nodes have taken their leaderships back, so much time passes until this node's load has settled.
 const SETTLE_TIME: Duration = Duration::from_secs(8);
+
+/// How fast disk or processor are at one check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Speed {
+    Slow,
+    /// Neither slow nor fast: the node's health does not change.
+    Between,
+    Fast,
+}
+
+impl Speed {
+    /// Rates a measured value: from `slow` on it is slow, and below `fast` it is fast.
+    pub(super) fn of<T: PartialOrd>(value: &T, slow: &T, fast: &T) -> Self {
+        if value >= slow {
+            Self::Slow
+        } else if value < fast {
+            Self::Fast
+        } else {
+            Self::Between
+        }
+    }
+}
 
 /// What a node knows of the other nodes of its region that store sessions and answer.
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,8 +53,8 @@ pub(super) struct Relief {
 }
 
 impl Relief {
-    /// Takes the result of a check, and returns whether the node gives up its leaderships. `is_unhealthy` lasts for some
-    /// time after the processor has recovered; `speed` is the last measurement.
+    /// Takes the result of a check, and returns whether the node gives up its leaderships. `is_unhealthy` lasts for
+    /// some time after the processor has recovered; `speed` is the last measurement.
     pub(super) fn after(
         &mut self,
         is_unhealthy: bool,

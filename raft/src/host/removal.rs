@@ -12,10 +12,13 @@ use model::meta::{MetaCommand, MetaState, NodePhase, NodeRole};
 use model::rebalance::groups_needing;
 use tokio::time::Instant;
 
-use super::admit::ClusterChangeError;
-use super::inner::Inner;
-use super::meta_change::propose;
-use super::placement;
+use super::change_error::ClusterChangeError;
+use super::cluster_view::ClusterView;
+use super::core_parts::Core;
+use super::lifecycle::Lifecycle;
+use super::local_node::LocalNode;
+use super::meta_change::MetaChanges;
+use super::peers::PeerTable;
 
 /// How long a removal waits before its check. By then, each node that was dead before has missed a probe: nodes are
 /// probed twice a second, and have half a second to answer.
@@ -25,32 +28,56 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two checks whether the removal is possible.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Starts the removal of a node: its replicas move away, then it leaves the cluster.
-pub(crate) async fn remove(
-    inner: &Arc<Inner>,
-    node: NodeId,
-    force: bool,
-) -> Result<(), ClusterChangeError> {
-    let is_checked = !force && !inner.is_edge(inner.me) && inner.map().nodes.contains_key(&node);
-    if is_checked {
-        inner.pause(PROBE_ROUND).await;
-    }
-    let deadline = Instant::now() + SILENCE_TIMEOUT;
-    while is_checked
-        && let Some(reason) = objection(&inner.map(), node, &placement::answering_nodes(inner))
-    {
-        if Instant::now() >= deadline || !inner.pause(RETRY_INTERVAL).await {
-            return Err(ClusterChangeError::Refused(reason));
-        }
-    }
-    propose(inner, MetaCommand::Leave { node }).await.map(drop)
+/// Starts and cancels the removals of nodes.
+pub(super) struct Removals {
+    node: Arc<LocalNode>,
+    lifecycle: Arc<Lifecycle>,
+    cluster: Arc<ClusterView>,
+    peers: Arc<PeerTable>,
+    meta_changes: Arc<MetaChanges>,
 }
 
-/// Cancels the removal of a node, as long as it has not left the cluster.
-pub(crate) async fn cancel(inner: &Arc<Inner>, node: NodeId) -> Result<(), ClusterChangeError> {
-    propose(inner, MetaCommand::CancelLeave { node })
-        .await
-        .map(drop)
+impl Removals {
+    pub(super) fn new(core: &Core, meta_changes: &Arc<MetaChanges>) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(&core.node),
+            lifecycle: Arc::clone(&core.lifecycle),
+            cluster: Arc::clone(&core.cluster),
+            peers: Arc::clone(&core.peers),
+            meta_changes: Arc::clone(meta_changes),
+        })
+    }
+
+    /// Starts the removal of a node: its replicas move away, then it leaves the cluster.
+    pub(super) async fn remove(&self, node: NodeId, force: bool) -> Result<(), ClusterChangeError> {
+        let is_checked = !force
+            && !self.cluster.is_edge(self.node.me)
+            && self.cluster.map().nodes.contains_key(&node);
+        if is_checked {
+            self.lifecycle.pause(PROBE_ROUND).await;
+        }
+        let deadline = Instant::now() + SILENCE_TIMEOUT;
+        while is_checked
+            && let Some(reason) =
+                objection(&self.cluster.map(), node, &self.peers.answering_nodes())
+        {
+            if Instant::now() >= deadline || !self.lifecycle.pause(RETRY_INTERVAL).await {
+                return Err(ClusterChangeError::Refused(reason));
+            }
+        }
+        self.meta_changes
+            .propose(MetaCommand::Leave { node })
+            .await
+            .map(drop)
+    }
+
+    /// Cancels the removal of a node, as long as it has not left the cluster.
+    pub(super) async fn cancel(&self, node: NodeId) -> Result<(), ClusterChangeError> {
+        self.meta_changes
+            .propose(MetaCommand::CancelLeave { node })
+            .await
+            .map(drop)
+    }
 }
 
 /// Why a node cannot leave while only the nodes in `answering` answer; `None` if it can.
@@ -96,7 +123,6 @@ mod tests {
     use storage::state::StateEngine;
 
     use super::*;
-    use crate::host::{admit, placement};
     use crate::testing::{Cluster, shard};
 
     const REMOVED: NodeId = NodeId(2);
@@ -187,18 +213,20 @@ mod tests {
         for node in [REMOVED, DEAD] {
             cluster.kill(node, CrashKeeps::Everything).await;
         }
-        let inner = Arc::clone(&cluster.host(NodeId(1)).inner);
-        let is_there = |node| placement::answering_nodes(&inner).contains(&node);
+        let parts = Arc::clone(&cluster.host(NodeId(1)).parts);
+        let is_there = |node| parts.core.peers.answering_nodes().contains(&node);
         let are_silent = |_: &Cluster| !is_there(REMOVED) && !is_there(DEAD);
         cluster.until("both are silent", are_silent).await;
         let request = model::id::RequestId([1; 16]);
-        let refused = admit::check_rebuild(&inner, REMOVED, request).await;
+        let refused = parts.admissions.check_rebuild(REMOVED, request).await;
         let reason = refused.expect_err("its disk is needed").to_string();
         assert!(reason.contains("no majority without node 2"), "{reason}");
         cluster.start(DEAD).await.unwrap();
         let is_back = |_: &Cluster| is_there(DEAD);
         cluster.until("one is back", is_back).await;
-        admit::check_rebuild(&inner, REMOVED, request)
+        parts
+            .admissions
+            .check_rebuild(REMOVED, request)
             .await
             .expect("the others are a majority");
         cluster.stop_all().await;
@@ -209,23 +237,23 @@ mod tests {
         let mut cluster = new_cluster(45).await;
         let peer = NodeId(1);
         let gone = cluster.admit(peer, None).await;
-        let inner = Arc::clone(&cluster.host(peer).inner);
-        let is_connected = |_: &Cluster| inner.transport().has_accepted(gone);
+        let parts = Arc::clone(&cluster.host(peer).parts);
+        let is_connected = |_: &Cluster| parts.core.links.transport().has_accepted(gone);
         cluster.until("the new node is there", is_connected).await;
         // The peer cannot save the removal.
         cluster.own_files(peer).block_syncs(true);
         cluster.host(NodeId(3)).remove(gone, false).await.unwrap();
-        let is_removed = |_: &Cluster| inner.is_removed(gone);
+        let is_removed = |_: &Cluster| parts.core.cluster.is_removed(gone);
         cluster.until("the removal is applied", is_removed).await;
         let is_cut_off = |_: &Cluster| {
-            let transport = inner.transport();
+            let transport = parts.core.links.transport();
             !transport.has_accepted(gone) && transport.rtt(gone).is_none()
         };
         cluster
             .until("the removed node is cut off", is_cut_off)
             .await;
         cluster.own_files(peer).block_syncs(false);
-        drop(inner);
+        drop(parts);
         cluster.stop_all().await;
     }
 
@@ -237,8 +265,14 @@ mod tests {
         let takes = cluster.admit(NodeId(1), None).await;
         cluster.kill(dead, CrashKeeps::Everything).await;
         let is_silent = |cluster: &Cluster| {
-            let nodes =
-                [1, 2, 3].map(|node| placement::answering_nodes(&cluster.host(NodeId(node)).inner));
+            let nodes = [1, 2, 3].map(|node| {
+                cluster
+                    .host(NodeId(node))
+                    .parts
+                    .core
+                    .peers
+                    .answering_nodes()
+            });
             nodes.iter().all(|answering| !answering.contains(&dead))
         };
         cluster.until("all know that it is dead", is_silent).await;

@@ -8,10 +8,11 @@ use model::id::{NodeId, RegionId};
 use model::meta::{INVALID_TOKEN, NodeAddress, NodePhase, NodeRole};
 use storage::disk::{CrashKeeps, SimDisk};
 
-use super::admit::{self, JoinRequest};
-use super::hello::{Program, with_program};
-use super::inner::Inner;
-use super::{JoinAttempt, JoinToken, TokenScope};
+use super::join::{JoinRequest, encode_request};
+use super::join_attempt::JoinAttempt;
+use super::parts::Parts;
+use super::program::{Program, with_program};
+use super::token::{JoinToken, TokenScope};
 use crate::testing::{Cluster, region};
 use crate::transport::Protocol;
 
@@ -20,7 +21,7 @@ const OLD: NodeId = NodeId(3);
 
 /// A node that wants to join.
 struct Applicant {
-    seed: Arc<Inner>,
+    seed: Arc<Parts>,
     token: JoinToken,
     disk: SimDisk,
     role: NodeRole,
@@ -38,7 +39,7 @@ impl Applicant {
         };
         let token = host.create_join_token(Duration::from_mins(1), scope, 1);
         Self {
-            seed: Arc::clone(&host.inner),
+            seed: Arc::clone(&host.parts),
             token: token.await.unwrap(),
             disk: SimDisk::new(66),
             role,
@@ -57,10 +58,14 @@ impl Applicant {
             role: self.role,
         };
         let attempt = JoinAttempt::load_or_create(&self.disk, &self.token).unwrap();
-        let request = admit::encode_request(&join_request, &attempt, self.token.secret);
+        let request = encode_request(&join_request, &attempt, self.token.secret);
         let program = Program::this_program(Format::NEWEST);
         let request = with_program(Protocol::V2, request, &program);
-        let answer = admit::admit(&self.seed, self.certificate, Protocol::V2, request).await;
+        let answer = self
+            .seed
+            .admissions
+            .admit(self.certificate, Protocol::V2, request)
+            .await;
         answer
             .map(drop)
             .map_err(|error| String::from_utf8_lossy(&error.detail).into_owned())
@@ -83,7 +88,7 @@ async fn only_a_silent_node_of_the_same_role_and_region_is_replaced() {
     cluster.until_bootstrapped().await;
     let mut edge = Applicant::new(&cluster, NodeRole::Edge).await;
     let mut store = Applicant::new(&cluster, NodeRole::Store).await;
-    let knows_tokens = |_: &Cluster| store.seed.map().tokens.len() == 2;
+    let knows_tokens = |_: &Cluster| store.seed.core.cluster.map().tokens.len() == 2;
     cluster.until("the tokens are applied", knows_tokens).await;
     edge.assert_refused(OLD, "an edge of region 1 cannot").await;
     store.assert_refused(OLD, "still answers").await;
@@ -98,16 +103,16 @@ async fn only_a_silent_node_of_the_same_role_and_region_is_replaced() {
     edge.assert_refused(OLD, INVALID_TOKEN).await;
     edge.certificate = Some(OLD);
     edge.assert_refused(OLD, "an edge of region 1 cannot").await;
-    assert_eq!(store.seed.phase(OLD), Some(NodePhase::Active));
+    assert_eq!(store.seed.core.cluster.phase(OLD), Some(NodePhase::Active));
 
     // The refusals have not used the token, and a retry is no second replacement.
     store.region = region();
     for _ in 0..2 {
         store.replace(OLD).await.unwrap();
     }
-    let is_replaced = |_: &Cluster| store.seed.phase(OLD) != Some(NodePhase::Active);
+    let is_replaced = |_: &Cluster| store.seed.core.cluster.phase(OLD) != Some(NodePhase::Active);
     cluster.until("the old node leaves", is_replaced).await;
-    assert_eq!(store.seed.map().next_node, 5);
+    assert_eq!(store.seed.core.cluster.map().next_node, 5);
     drop((edge, store));
     cluster.stop_all().await;
 }

@@ -20,7 +20,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use model::id::{GroupId, NodeId};
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
@@ -28,8 +27,13 @@ use storage::error::TabletError;
 use storage::state::StateEngine;
 use tokio::time::{Instant, timeout};
 
-use super::inner::Inner;
-use super::{Host, retained_log};
+use super::cluster_view::ClusterView;
+use super::core_parts::Core;
+use super::disks::Disks;
+use super::lifecycle::Lifecycle;
+use super::links::Links;
+use super::local_node::LocalNode;
+use super::replicas::Replicas;
 use crate::blocking::blocking;
 use crate::fetch::{self, FetchRequest};
 use crate::kinds;
@@ -50,7 +54,7 @@ type Listed = Option<BTreeSet<GroupId>>;
 
 /// What this node retains of its earlier ids.
 #[derive(Debug, Default)]
-pub(crate) struct RetainedData {
+pub(super) struct RetainedData {
     /// The groups of which there is an old replica, by earlier id and folder: one id may have left several folders.
     replicas: Mutex<BTreeMap<(NodeId, PathBuf), Listed>>,
     /// Folders with old logs.
@@ -82,34 +86,6 @@ impl RetainedData {
     }
 }
 
-impl Host {
-    /// Retains the replicas that this node had under an earlier id, below `folder`. Deletes each as soon as the cluster
-    /// holds everything in it without that id.
-    pub fn retain(&self, node: NodeId, folder: PathBuf) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            let state = self.inner.state.clone();
-            self.retain_on(state, node, folder).await;
-        })
-    }
-
-    /// Like [`Self::retain`], for state that another engine stores.
-    pub(crate) async fn retain_on(&self, state: StateEngine, node: NodeId, folder: PathBuf) {
-        let retained = RetainedReplicas {
-            node,
-            state,
-            folder,
-        };
-        begin(&self.inner, retained).await;
-    }
-
-    /// Retains a log that this node had under an earlier id. Deletes its folder as soon as the cluster holds everything
-    /// in it without that id. Until then, this node reports no erasure as done. Call it after [`Self::retain`] for the
-    /// replicas of the same id.
-    pub fn retain_log(&self, node: NodeId, folder: PathBuf) {
-        retained_log::begin(&self.inner, node, folder);
-    }
-}
-
 /// The replicas that this node stored under one earlier id.
 pub(crate) struct RetainedReplicas {
     /// That id.
@@ -129,29 +105,56 @@ enum AppliedState {
     Unreadable,
 }
 
-/// Lists the old replicas before it returns, so that [`RetainedData::may_have`] knows them. Then deletes them in the
-/// background, as described above.
-pub(crate) async fn begin(inner: &Arc<Inner>, retained: RetainedReplicas) {
-    let mut cleanup = Cleanup {
-        inner: Arc::clone(inner),
-        retained: Arc::new(retained),
-        held: BTreeMap::new(),
-        asked: BTreeMap::new(),
-    };
-    let finished = cleanup
-        .with(|it| it.state.finish_removals(&it.folder))
-        .await;
-    if let Err(error) = finished {
-        tracing::warn!(error, "a part of a deleted replica is still on the disk");
+/// Keeps the replicas of earlier ids until they can be deleted.
+pub(super) struct Retainer {
+    node: Arc<LocalNode>,
+    lifecycle: Arc<Lifecycle>,
+    cluster: Arc<ClusterView>,
+    disks: Arc<Disks>,
+    links: Arc<Links>,
+    replicas: Arc<Replicas>,
+    pub(super) data: RetainedData,
+}
+
+impl Retainer {
+    pub(super) fn new(core: &Core) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(&core.node),
+            lifecycle: Arc::clone(&core.lifecycle),
+            cluster: Arc::clone(&core.cluster),
+            disks: Arc::clone(&core.disks),
+            links: Arc::clone(&core.links),
+            replicas: Arc::clone(&core.replicas),
+            data: RetainedData::default(),
+        })
     }
-    let groups = cleanup.groups().await.map(|groups| groups.len());
-    tracing::info!(old = %cleanup.retained.node, groups, "replicas of this node's earlier id are retained");
-    inner.tasks.spawn(async move { cleanup.run().await });
+
+    /// Lists the old replicas before it returns, so that [`RetainedData::may_have`] knows them. Then deletes them in
+    /// the background, as described above.
+    pub(super) async fn begin(self: &Arc<Self>, retained: RetainedReplicas) {
+        let mut cleanup = Cleanup {
+            retainer: Arc::clone(self),
+            retained: Arc::new(retained),
+            held: BTreeMap::new(),
+            asked: BTreeMap::new(),
+        };
+        let finished = cleanup
+            .with(|it| it.state.finish_removals(&it.folder))
+            .await;
+        if let Err(error) = finished {
+            tracing::warn!(error, "a part of a deleted replica is still on the disk");
+        }
+        let groups = cleanup.groups().await.map(|groups| groups.len());
+        tracing::info!(old = %cleanup.retained.node, groups, "replicas of this node's earlier id are retained");
+        self.lifecycle
+            .tasks
+            .spawn(async move { cleanup.run().await });
+    }
 }
 
 /// Deletes the replicas of one earlier id as soon as the cluster holds them.
 struct Cleanup {
-    inner: Arc<Inner>,
+    retainer: Arc<Retainer>,
     retained: Arc<RetainedReplicas>,
     held: BTreeMap<GroupId, AppliedState>,
     /// When the voters were asked last.
@@ -166,14 +169,14 @@ impl Cleanup {
                 return;
             }
             for group in groups.into_iter().flatten() {
-                if self.inner.stop.is_cancelled() {
+                if self.retainer.lifecycle.stop.is_cancelled() {
                     return;
                 }
                 if self.can_delete(group).await {
                     self.delete(group).await;
                 }
             }
-            if !self.inner.pause(CHECK_INTERVAL).await {
+            if !self.retainer.lifecycle.pause(CHECK_INTERVAL).await {
                 return;
             }
         }
@@ -184,7 +187,7 @@ impl Cleanup {
     async fn groups(&self) -> Option<BTreeSet<GroupId>> {
         let listed = self.with(|it| it.state.groups(&it.folder)).await;
         let key = (self.retained.node, self.retained.folder.clone());
-        let mut known = self.inner.retained_data.replicas.lock();
+        let mut known = self.retainer.data.replicas.lock();
         let groups = known.entry(key).or_default();
         match listed {
             Ok(raw) => *groups = Some(raw.into_iter().filter_map(GroupId::from_raw).collect()),
@@ -197,7 +200,7 @@ impl Cleanup {
         let Some(held) = self.held(group).await else {
             return false;
         };
-        let opened = self.inner.open_replica(group);
+        let opened = self.retainer.replicas.open_replica(group);
         if let Some(opened) = &opened
             && has_replaced(&opened.replica, self.retained.node, held)
         {
@@ -205,11 +208,11 @@ impl Cleanup {
         }
         // A query is expensive for the voters, so it is sent in these cases only.
         let is_elsewhere = opened.is_none() && self.is_elsewhere(group);
-        let is_asked_for = is_elsewhere || self.inner.space.is_short();
+        let is_asked_for = is_elsewhere || self.retainer.disks.space.is_short();
         let index = match held {
             AppliedState::UpTo(index) => index,
             AppliedState::Unreadable
-                if is_elsewhere && self.inner.is_removed(self.retained.node) =>
+                if is_elsewhere && self.retainer.cluster.is_removed(self.retained.node) =>
             {
                 0
             }
@@ -226,11 +229,11 @@ impl Cleanup {
 
     /// Whether the cluster map has the group on other nodes only.
     fn is_elsewhere(&self, group: GroupId) -> bool {
-        let map = self.inner.map();
+        let map = self.retainer.cluster.map();
         let nodes = map.replicas.get(&group);
         map.is_dropped(group)
             || nodes.is_some_and(|nodes| {
-                !nodes.contains(&self.inner.me) && !nodes.contains(&self.retained.node)
+                !nodes.contains(&self.retainer.node.me) && !nodes.contains(&self.retained.node)
             })
     }
 
@@ -265,10 +268,10 @@ impl Cleanup {
     /// Whether a majority of the group's voters answer that they hold all entries up to `index`. The old id does not
     /// count.
     async fn majority_holds(&self, group: GroupId, index: u64) -> bool {
-        let opened = self.inner.open_replica(group);
+        let opened = self.retainer.replicas.open_replica(group);
         let mut voters = opened.map_or_else(Vec::new, |opened| opened.replica.voters());
         if voters.is_empty() {
-            let map = self.inner.map();
+            let map = self.retainer.cluster.map();
             voters = map.replicas.get(&group).cloned().unwrap_or_default();
         }
         let majority = voters.len() / 2 + 1;
@@ -282,9 +285,9 @@ impl Cleanup {
     }
 
     async fn holds(&self, voter: NodeId, group: GroupId, index: u64) -> bool {
-        let inner = &self.inner;
-        if voter == inner.me {
-            let opened = inner.open_replica(group);
+        let retainer = &self.retainer;
+        if voter == retainer.node.me {
+            let opened = retainer.replicas.open_replica(group);
             return opened.is_some_and(|opened| opened.replica.has_applied(index));
         }
         let ask = FetchRequest {
@@ -297,14 +300,14 @@ impl Cleanup {
             header: ask.encode(),
         };
         let answer = async {
-            let peer = inner.transport().peer(voter);
+            let peer = retainer.links.transport().peer(voter);
             let stream = timeout(REACH_TIMEOUT, peer.open_stream(open)).await;
             let stream = stream.map_err(io::Error::other)?;
             fetch::is_available(ask, stream.map_err(io::Error::other)?).await
         };
         let answer = tokio::select! {
             biased;
-            () = inner.stop.cancelled() => return false,
+            () = retainer.lifecycle.stop.cancelled() => return false,
             answer = timeout(ANSWER_TIMEOUT, answer) => answer,
         };
         match answer {

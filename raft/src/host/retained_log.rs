@@ -11,48 +11,74 @@ use std::time::Duration;
 
 use model::id::NodeId;
 
-use super::inner::Inner;
-use super::{groups, retained};
+use super::cluster_view::ClusterView;
+use super::core_parts::Core;
+use super::groups::Groups;
+use super::lifecycle::Lifecycle;
+use super::replicas::Replicas;
+use super::retained::{self, Retainer};
 use crate::blocking::blocking;
 
 /// Between two checks whether an old log can be deleted.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Retains the log in `folder`, and deletes it when the cluster does not need it any more.
-pub(super) fn begin(inner: &Arc<Inner>, node: NodeId, folder: PathBuf) {
-    inner.retained_data.add_log(folder.clone());
-    let cleanup = run(Arc::clone(inner), node, folder);
-    inner.tasks.spawn(cleanup);
+/// Keeps the logs of earlier ids until they can be deleted.
+pub(super) struct LogRetainer {
+    lifecycle: Arc<Lifecycle>,
+    cluster: Arc<ClusterView>,
+    replicas: Arc<Replicas>,
+    groups: Arc<Groups>,
+    retained: Arc<Retainer>,
 }
 
-async fn run(inner: Arc<Inner>, node: NodeId, folder: PathBuf) {
-    while inner.pause(CHECK_INTERVAL).await {
-        if !is_replaced(&inner, node) {
-            continue;
-        }
-        let path = folder.clone();
-        match blocking(move || delete(&path)).await {
-            Ok(Ok(())) => {
-                inner.retained_data.remove_log(&folder);
-                tracing::info!(old = %node, "the old log is deleted: the cluster holds all of it");
-                return;
+impl LogRetainer {
+    pub(super) fn new(core: &Core, groups: &Arc<Groups>, retained: &Arc<Retainer>) -> Arc<Self> {
+        Arc::new(Self {
+            lifecycle: Arc::clone(&core.lifecycle),
+            cluster: Arc::clone(&core.cluster),
+            replicas: Arc::clone(&core.replicas),
+            groups: Arc::clone(groups),
+            retained: Arc::clone(retained),
+        })
+    }
+
+    /// Retains the log in `folder`, and deletes it when the cluster does not need it any more.
+    pub(super) fn begin(self: &Arc<Self>, node: NodeId, folder: PathBuf) {
+        self.retained.data.add_log(folder.clone());
+        let cleanup = Arc::clone(self).run(node, folder);
+        self.lifecycle.tasks.spawn(cleanup);
+    }
+
+    async fn run(self: Arc<Self>, node: NodeId, folder: PathBuf) {
+        while self.lifecycle.pause(CHECK_INTERVAL).await {
+            if !self.is_replaced(node) {
+                continue;
             }
-            Ok(Err(error)) => tracing::warn!(%error, "an old log cannot be deleted"),
-            Err(error) => tracing::error!(%error, "deleting an old log failed"),
+            let path = folder.clone();
+            match blocking(move || delete(&path)).await {
+                Ok(Ok(())) => {
+                    self.retained.data.remove_log(&folder);
+                    tracing::info!(old = %node, "the old log is deleted: the cluster holds all of it");
+                    return;
+                }
+                Ok(Err(error)) => tracing::warn!(%error, "an old log cannot be deleted"),
+                Err(error) => tracing::error!(%error, "deleting an old log failed"),
+            }
         }
     }
-}
 
-/// Whether all groups continue without `node`: the cluster has removed it, its old replicas are deleted, and the
-/// replicas on this node have applied memberships without it. Then majorities of other nodes hold what it acknowledged.
-fn is_replaced(inner: &Inner, node: NodeId) -> bool {
-    let goes_on = |group| {
-        let opened = inner.open_replica(group);
-        opened.is_some_and(|it| retained::has_membership_without(&it.replica, node))
-    };
-    inner.is_removed(node)
-        && !inner.retained_data.has_replicas_of(node)
-        && groups::wanted(inner).into_iter().all(goes_on)
+    /// Whether all groups continue without `node`: the cluster has removed it, its old replicas are deleted, and the
+    /// replicas on this node have applied memberships without it. Then majorities of other nodes hold what it
+    /// acknowledged.
+    fn is_replaced(&self, node: NodeId) -> bool {
+        let goes_on = |group| {
+            let opened = self.replicas.open_replica(group);
+            opened.is_some_and(|it| retained::has_membership_without(&it.replica, node))
+        };
+        self.cluster.is_removed(node)
+            && !self.retained.data.has_replicas_of(node)
+            && self.groups.wanted().into_iter().all(goes_on)
+    }
 }
 
 fn delete(folder: &Path) -> io::Result<()> {
@@ -70,10 +96,8 @@ mod tests {
     use storage::disk::CrashKeeps;
     use tokio::time::Instant;
 
-    use crate::host::purge_erased::purged_erasures;
-    use crate::testing::{Cluster, region};
-
     use super::*;
+    use crate::testing::{Cluster, region};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn an_old_log_is_deleted_once_the_cluster_goes_on_without_it_and_receipts_wait() {
@@ -90,21 +114,22 @@ mod tests {
         let log = data.path().join("log");
         std::fs::create_dir(&log).unwrap();
         std::fs::write(log.join("segment"), "a wrapped key").unwrap();
-        let inner = Arc::clone(&cluster.host(new).inner);
+        let parts = Arc::clone(&cluster.host(new).parts);
         // The old log may have entries of any group.
         let moved_away = GroupId::Shard(region(), ShardId(7));
-        assert_eq!(purged_erasures(&inner, moved_away), None);
+        assert_eq!(parts.purger.purged_erasures(moved_away), None);
         cluster.host(new).retain_log(old, log.clone());
         let since = Instant::now();
         let is_over = |_: &Cluster| since.elapsed() > 2 * CHECK_INTERVAL;
         cluster.until("the log was looked at", is_over).await;
         assert!(log.exists());
-        assert_eq!(purged_erasures(&inner, moved_away), Some(0));
+        assert_eq!(parts.purger.purged_erasures(moved_away), Some(0));
         cluster.net.heal_all();
-        let is_gone = |_: &Cluster| !log.exists() && purged_erasures(&inner, moved_away).is_none();
+        let is_gone =
+            |_: &Cluster| !log.exists() && parts.purger.purged_erasures(moved_away).is_none();
         cluster.until("the log is deleted", is_gone).await;
-        assert!(inner.is_removed(old));
-        drop(inner);
+        assert!(parts.core.cluster.is_removed(old));
+        drop(parts);
         cluster.stop_all().await;
     }
 }

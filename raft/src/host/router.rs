@@ -13,11 +13,10 @@ use model::meta::{MetaCommand, MetaOutcome};
 use spans::{Span, SpanContext};
 use tokio::time::Instant;
 
-use super::inner::Inner;
-use super::relay::{self, RelayedCall};
-use super::{
-    admit, copy_detection, founding, groups, hello, load, permission, probe, release, upgrade,
-};
+use super::parts::Parts;
+use super::peers::removal_refusal;
+use super::permission;
+use super::relay::RelayedCall;
 use crate::error::Fatal;
 use crate::group::MetaReplica;
 use crate::shard::ProposeError;
@@ -31,23 +30,23 @@ use crate::{kinds, metrics, node_files, reads};
 const META_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The transport's handler. Once the host is gone, it refuses everything.
-pub(crate) struct Router(pub(crate) Weak<Inner>);
+pub(crate) struct Router(pub(crate) Weak<Parts>);
 
 /// Starts the transport. If that fails, no peer has seen this process, and the raise of the restart counter is taken
 /// back.
 pub(super) async fn connect(
-    inner: &Arc<Inner>,
+    parts: &Arc<Parts>,
     connect: impl FnOnce(Arc<dyn InboundHandler>) -> Result<Transport, StartError>,
 ) -> Result<Transport, StartError> {
-    let connected = connect(Arc::new(Router(Arc::downgrade(inner))));
+    let connected = connect(Arc::new(Router(Arc::downgrade(parts))));
     if connected.is_err() {
-        inner.undo_unseen_raise().await;
+        parts.core.node.undo_unseen_raise().await;
     }
     connected
 }
 
 /// A host that has not been dropped.
-struct LiveHost(Arc<Inner>);
+struct LiveHost(Arc<Parts>);
 
 impl Router {
     fn host(&self) -> Option<LiveHost> {
@@ -56,17 +55,18 @@ impl Router {
 
     /// The host, unless it is stopping.
     fn running_host(&self) -> Option<LiveHost> {
-        self.host().filter(|host| !host.0.stop.is_cancelled())
+        self.host()
+            .filter(|host| !host.0.core.lifecycle.stop.is_cancelled())
     }
 
     /// The host, unless it is stopping or the sender was removed from the cluster. Such a sender may have been accepted
     /// just before the removal was applied here, so its connections are closed.
     fn running_host_for(&self, from: NodeId) -> Option<LiveHost> {
         let host = self.running_host()?;
-        if host.0.is_removed(from) {
+        if host.0.core.cluster.is_removed(from) {
             // The transport may deliver calls before the host has stored the transport.
-            if let Some(transport) = host.0.transport.get() {
-                transport.refuse(from, &hello::removal_refusal(from));
+            if let Some(transport) = host.0.core.links.transport_if_set() {
+                transport.refuse(from, &removal_refusal(from));
             }
             return None;
         }
@@ -77,13 +77,13 @@ impl Router {
 impl LiveHost {
     /// Passes an append, a vote or a leadership transfer to the replica of its group.
     fn group(&self, request: Request, reply: Reply) {
-        if self.0.is_edge(request.from) {
+        if self.0.core.cluster.is_edge(request.from) {
             // An edge has no vote and leads no group, so it has no part in replication.
             return reply.send(Err(RemoteError::code(RemoteError::NO_GROUP)));
         }
-        let Some(opened) = self.0.open_replica(request.group) else {
+        let Some(opened) = self.0.core.replicas.open_replica(request.group) else {
             let is_append = matches!(request.kind, kinds::APPEND | kinds::TRACED_APPEND);
-            if is_append && groups::may_create(&self.0, request.group) {
+            if is_append && self.0.groups.may_create(request.group) {
                 self.create(request.group);
             }
             return reply.send(Err(RemoteError::code(RemoteError::NO_GROUP)));
@@ -98,9 +98,9 @@ impl LiveHost {
 
     /// Opens an empty replica for a leader that adds this node to its group. The leader sends its entries again.
     fn create(&self, group: GroupId) {
-        let inner = Arc::clone(&self.0);
-        self.0.tasks.spawn(async move {
-            if let Err(error) = groups::open(&inner, group).await {
+        let parts = Arc::clone(&self.0);
+        self.0.core.lifecycle.tasks.spawn(async move {
+            if let Err(error) = parts.opener.open(group).await {
                 tracing::error!(%group, %error, "a new replica cannot be opened");
             }
         });
@@ -112,7 +112,7 @@ impl LiveHost {
         };
         let replicas: Vec<_> = groups
             .into_iter()
-            .filter_map(|group| self.0.open_replica(group))
+            .filter_map(|group| self.0.core.replicas.open_replica(group))
             .map(|opened| Arc::clone(&opened.replica))
             .collect();
         for replica in &replicas {
@@ -127,21 +127,10 @@ impl LiveHost {
             return reply.send(Ok(reads::encode_indices(&indices)));
         }
         self.0
+            .core
+            .lifecycle
             .tasks
             .spawn(async move { reply.send(Ok(reads::handle_read_index(replicas).await)) });
-    }
-
-    fn used_groups(&self, reply: Reply) {
-        // A node whose data is missing may have used all of them before.
-        let is_missing = self.0.cluster_of_missing_data.is_some();
-        let used: Vec<GroupId> = self
-            .0
-            .open_replicas()
-            .iter()
-            .filter(|opened| is_missing || !groups::is_unused(&opened.replica.parts.log))
-            .map(|opened| opened.replica.parts.group)
-            .collect();
-        reply.send(Ok(reads::encode_groups(&used)));
     }
 
     fn meta(&self, request: &Request, reply: Reply) {
@@ -149,12 +138,12 @@ impl LiveHost {
             return reply.send(Err(RemoteError::code(kinds::BAD_MESSAGE)));
         };
         // Nodes that run an older program could not read the entry.
-        if self.0.format.applied() < command.first_format() {
+        if self.0.core.node.format.applied() < command.first_format() {
             return reply.send(Err(RemoteError::code(kinds::NOT_DONE)));
         }
-        let (inner, from) = (Arc::clone(&self.0), request.from);
-        self.0.tasks.spawn(async move {
-            let outcome = match inner.meta() {
+        let (parts, from) = (Arc::clone(&self.0), request.from);
+        self.0.core.lifecycle.tasks.spawn(async move {
+            let outcome = match parts.core.replicas.meta() {
                 Some(meta) => change(&meta, from, command).await,
                 None => Err(ProposeError::NotLeader { leader: None }),
             };
@@ -167,36 +156,36 @@ impl LiveHost {
     }
 
     fn upgrade(&self, from: NodeId, reply: Reply) {
-        let inner = Arc::clone(&self.0);
-        let tasks = inner.tasks.clone();
-        tasks.spawn(async move { reply.send(upgrade::answer(&inner, from).await) });
+        let parts = Arc::clone(&self.0);
+        let tasks = parts.core.lifecycle.tasks.clone();
+        tasks.spawn(async move { reply.send(parts.upgrades.answer(from).await) });
     }
 
     fn release(&self, request: Request, reply: Reply) {
-        let inner = Arc::clone(&self.0);
-        let tasks = inner.tasks.clone();
-        tasks.spawn(async move { reply.send(release::answer(&inner, &request).await) });
+        let parts = Arc::clone(&self.0);
+        let tasks = parts.core.lifecycle.tasks.clone();
+        tasks.spawn(async move { reply.send(parts.releases.answer(&request).await) });
     }
 
     /// Handles a relayed call, which is for this node or is passed on to its target.
     fn relayed_call(&self, request: Request, reply: Reply) {
-        match relay::receive(&self.0, request) {
+        match self.0.relay.receive(request) {
             Ok(RelayedCall::ForThisNode(request)) => match request.kind {
                 kinds::META => self.meta(&request, reply),
                 kinds::SERVICE | kinds::TRACED_SERVICE => self.service(request, reply),
                 Kind(_) => reply.send(Err(RemoteError::code(RemoteError::NO_KIND))),
             },
             Ok(RelayedCall::Forward(further)) => {
-                let inner = Arc::clone(&self.0);
-                let tasks = inner.tasks.clone();
-                tasks.spawn(async move { reply.send(relay::forward(inner, further).await) });
+                let parts = Arc::clone(&self.0);
+                let tasks = parts.core.lifecycle.tasks.clone();
+                tasks.spawn(async move { reply.send(parts.relay.forward(further).await) });
             }
             Err(error) => reply.send(Err(error)),
         }
     }
 
     fn service(&self, request: Request, reply: Reply) {
-        let Some(attached) = self.0.service.get().cloned() else {
+        let Some(attached) = self.0.core.service.get().cloned() else {
             return reply.send(Err(RemoteError::code(kinds::NOT_READY)));
         };
         let Request {
@@ -213,7 +202,7 @@ impl LiveHost {
             (parent, body) = (Some(context), body.slice_ref(rest));
         }
         let span = Span::below(parent, "answer node", spans::Kind::Server).in_group(group);
-        self.0.tasks.spawn(async move {
+        self.0.core.lifecycle.tasks.spawn(async move {
             let answer = attached.inbound.handle(from, group, body);
             reply.send(Ok(spans::within(span.context(), answer).await));
         });
@@ -258,13 +247,13 @@ impl InboundHandler for Router {
                 host.group(request, reply);
             }
             kinds::READ_INDEX => host.read_index(request, reply),
-            kinds::PROBE => probe::answer(&host.0, &request, reply),
-            kinds::USED_GROUPS => host.used_groups(reply),
-            kinds::FOUNDING => reply.send(Ok(founding::answer(&host.0))),
+            kinds::PROBE => host.0.prober.answer(&request, reply),
+            kinds::USED_GROUPS => host.0.bootstrap.used_groups(reply),
+            kinds::FOUNDING => reply.send(Ok(host.0.founders.answer())),
             kinds::META => host.meta(&request, reply),
-            kinds::PROCESS_AGE => copy_detection::answer_process_age(&host.0, &request, reply),
+            kinds::PROCESS_AGE => host.0.copy_detector.answer_process_age(&request, reply),
             kinds::UPGRADE => host.upgrade(request.from, reply),
-            kinds::LOAD => reply.send(Ok(load::answer(&host.0))),
+            kinds::LOAD => reply.send(Ok(host.0.load_reports.answer())),
             kinds::CREDENTIALS => reply.send(Ok(host.0.credentials.report())),
             kinds::RELEASE => host.release(request, reply),
             kinds::SERVICE | kinds::TRACED_SERVICE => host.service(request, reply),
@@ -274,9 +263,10 @@ impl InboundHandler for Router {
     }
 
     fn stream(&self, from: NodeId, open: StreamOpen, stream: ByteStream) {
-        let may_send = |host: &LiveHost| open.kind != kinds::SNAPSHOT || !host.0.is_edge(from);
+        let may_send =
+            |host: &LiveHost| open.kind != kinds::SNAPSHOT || !host.0.core.cluster.is_edge(from);
         let host = self.running_host_for(from).filter(may_send);
-        match host.and_then(|host| host.0.open_replica(open.group)) {
+        match host.and_then(|host| host.0.core.replicas.open_replica(open.group)) {
             Some(opened) if open.kind == kinds::SNAPSHOT => {
                 opened.server.snapshot(open.header, stream);
             }
@@ -288,7 +278,7 @@ impl InboundHandler for Router {
 
     fn outgoing_hello(&self, _to: NodeId, protocol: Protocol) -> Bytes {
         self.host()
-            .map_or_else(Bytes::new, |host| hello::own_greeting(&host.0, protocol))
+            .map_or_else(Bytes::new, |host| host.0.greetings.own_greeting(protocol))
     }
 
     fn check_process(
@@ -299,46 +289,51 @@ impl InboundHandler for Router {
     ) -> BoxFuture<'_, Result<(), Refusal>> {
         let host = self.host();
         Box::pin(async move {
-            let Some(LiveHost(inner)) = host else {
+            let Some(LiveHost(parts)) = host else {
                 return Ok(());
             };
-            let screened = copy_detection::refuse_copy(&inner, from, protocol, &greeting).await;
+            let screened = parts
+                .copy_detector
+                .refuse_copy(from, protocol, &greeting)
+                .await;
             screened.inspect_err(|refusal| count(refusal, from))
         })
     }
 
     fn hello(&self, from: NodeId, protocol: Protocol, hello: Bytes) -> Result<Bytes, Refusal> {
         let host = self.host().ok_or_else(gone)?;
-        let taken = hello::check(&host.0, from, protocol, &hello);
+        let taken = host.0.greetings.check(from, protocol, &hello);
         taken.inspect_err(|refusal| count(refusal, from))?;
-        Ok(hello::own_greeting(&host.0, protocol))
+        Ok(host.0.greetings.own_greeting(protocol))
     }
 
     fn welcome(&self, from: NodeId, protocol: Protocol, welcome: Bytes) -> Result<(), Refusal> {
         let host = self.host().ok_or_else(gone)?;
-        let taken = hello::check(&host.0, from, protocol, &welcome);
+        let taken = host.0.greetings.check(from, protocol, &welcome);
         taken.inspect_err(|refusal| count(refusal, from))
     }
 
     fn on_refused(&self, _peer: NodeId, refusal: &Refusal) {
         let Some(host) = self.host() else { return };
-        if node_files::is_final_for(refusal, host.0.me) {
+        if node_files::is_final_for(refusal, host.0.core.node.me) {
             let reason = refusal.reason.clone();
-            host.0.fail(match refusal.code {
+            host.0.core.lifecycle.fail(match refusal.code {
                 node_files::REMOVED => Fatal::Removed,
                 node_files::OTHER_FORMAT => Fatal::OldProgram { reason },
                 node_files::SHARED_IDENTITY => Fatal::SharedIdentity { reason },
-                _ => return host.0.refuse_disk(reason),
+                _ => return host.0.greetings.refuse_disk(reason),
             });
         }
     }
 
     fn join(&self, from: Option<NodeId>, protocol: Protocol, request: Bytes, reply: Reply) {
-        let Some(LiveHost(inner)) = self.running_host() else {
+        let Some(LiveHost(parts)) = self.running_host() else {
             return reply.send(Err(RemoteError::code(kinds::NOT_READY)));
         };
-        let tasks = inner.tasks.clone();
-        tasks.spawn(async move { reply.send(admit::admit(&inner, from, protocol, request).await) });
+        let tasks = parts.core.lifecycle.tasks.clone();
+        tasks.spawn(
+            async move { reply.send(parts.admissions.admit(from, protocol, request).await) },
+        );
     }
 }
 

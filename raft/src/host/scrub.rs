@@ -2,7 +2,7 @@
 //!
 //! | what is read | if it is damaged |
 //! |---|---|
-//! | each replica's state, every value | the replica is rebuilt from another node (`repair.rs`) |
+//! | each replica's state, every value | the replica is rebuilt from another node (`repair/`) |
 //! | each replica's newest snapshot, every file | a new snapshot takes its place |
 //! | the log's older segments, every batch | `maintenance.rs` takes snapshots and purges until no group needs it |
 //!
@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::blocking::blocking;
 use metrics::{Counter, Gauge, counter, gauge};
 use model::id::GroupId;
 use model::time::UnixMillis;
@@ -27,7 +26,13 @@ use storage::state::{ScrubCursor, Tablet, TabletStore};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::inner::{Inner, OpenReplica};
+use super::core_parts::Core;
+use super::departures::Departures;
+use super::disks::Disks;
+use super::lifecycle::Lifecycle;
+use super::local_node::LocalNode;
+use super::replicas::{OpenReplica, Replicas};
+use crate::blocking::blocking;
 
 /// How much faster a pass is that an operator asked for.
 const REQUESTED_SPEEDUP: u64 = 16;
@@ -38,24 +43,6 @@ const MAX_FIRST_DELAY: Duration = Duration::from_mins(10);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A pass reads in so many steps each second.
 const STEPS_PER_SECOND: u64 = 8;
-
-/// The interval and rate of scrubs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ScrubPace {
-    /// From the beginning of one pass to that of the next, if it has ended by then.
-    pub every: Duration,
-    /// Bytes read in a second.
-    pub bytes_per_second: u64,
-}
-
-impl Default for ScrubPace {
-    fn default() -> Self {
-        Self {
-            every: Duration::from_hours(24),
-            bytes_per_second: 8 << 20,
-        }
-    }
-}
 
 /// Progress and results of scrubbing since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -73,8 +60,12 @@ pub struct ScrubReport {
 }
 
 /// The state of a node's scrubbing.
-#[derive(Debug, Default)]
-pub(crate) struct Scrubber {
+pub(super) struct Scrubber {
+    node: Arc<LocalNode>,
+    lifecycle: Arc<Lifecycle>,
+    disks: Arc<Disks>,
+    replicas: Arc<Replicas>,
+    departures: Arc<Departures>,
     asked: Notify,
     running: AtomicBool,
     passes: AtomicU64,
@@ -87,12 +78,29 @@ pub(crate) struct Scrubber {
 }
 
 impl Scrubber {
+    pub(super) fn new(core: &Core, departures: &Arc<Departures>) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(&core.node),
+            lifecycle: Arc::clone(&core.lifecycle),
+            disks: Arc::clone(&core.disks),
+            replicas: Arc::clone(&core.replicas),
+            departures: Arc::clone(departures),
+            asked: Notify::default(),
+            running: AtomicBool::default(),
+            passes: AtomicU64::default(),
+            bytes: AtomicU64::default(),
+            damage: AtomicU64::default(),
+            last: AtomicU64::default(),
+            bad_segments: AtomicU64::default(),
+        })
+    }
+
     /// Requests a pass. If one is in progress, another one follows it.
-    pub(crate) fn request_pass(&self) {
+    pub(super) fn request_pass(&self) {
         self.asked.notify_one();
     }
 
-    pub(crate) fn report(&self) -> ScrubReport {
+    pub(super) fn report(&self) -> ScrubReport {
         let last = self.last.load(Ordering::Acquire);
         ScrubReport {
             running: self.running.load(Ordering::Acquire),
@@ -104,55 +112,56 @@ impl Scrubber {
     }
 
     /// Whether this segment of the log must be purged, because it or a later one is damaged.
-    pub(crate) fn must_purge(&self, generation: u64) -> bool {
+    pub(super) fn must_purge(&self, generation: u64) -> bool {
         generation < self.bad_segments.load(Ordering::Acquire)
     }
-}
 
-/// Scrubs, for as long as the host runs.
-pub(crate) async fn run(inner: Arc<Inner>) {
-    let pace = inner.tuning.scrub;
-    let mut due = Instant::now() + pace.every.min(MAX_FIRST_DELAY);
-    loop {
-        let asked = tokio::select! {
-            biased;
-            () = inner.stop.cancelled() => return,
-            () = inner.scrub.asked.notified() => true,
-            () = tokio::time::sleep_until(due) => false,
-        };
-        due = Instant::now() + pace.every;
-        let speedup = if asked { REQUESTED_SPEEDUP } else { 1 };
-        let mut pass = Pass::new(&inner, pace.bytes_per_second.saturating_mul(speedup).max(1));
-        inner.scrub.running.store(true, Ordering::Release);
-        let whole = pass.run().await;
-        inner.scrub.running.store(false, Ordering::Release);
-        if whole {
-            pass.end();
-        } else if !inner.stop.is_cancelled() {
-            tracing::error!("a scrub was interrupted: it begins again later");
-            due = Instant::now() + pace.every.min(MAX_FIRST_DELAY);
+    /// Scrubs, for as long as the host runs.
+    pub(super) async fn run(self: Arc<Self>) {
+        let pace = self.node.tuning.scrub;
+        let mut due = Instant::now() + pace.every.min(MAX_FIRST_DELAY);
+        loop {
+            let asked = tokio::select! {
+                biased;
+                () = self.lifecycle.stop.cancelled() => return,
+                () = self.asked.notified() => true,
+                () = tokio::time::sleep_until(due) => false,
+            };
+            due = Instant::now() + pace.every;
+            let speedup = if asked { REQUESTED_SPEEDUP } else { 1 };
+            let mut pass = Pass::new(&self, pace.bytes_per_second.saturating_mul(speedup).max(1));
+            self.running.store(true, Ordering::Release);
+            let whole = pass.run().await;
+            self.running.store(false, Ordering::Release);
+            if whole {
+                pass.end();
+            } else if !self.lifecycle.stop.is_cancelled() {
+                tracing::error!("a scrub was interrupted: it begins again later");
+                due = Instant::now() + pace.every.min(MAX_FIRST_DELAY);
+            }
         }
     }
-}
 
-/// Checks snapshots whose transfer failed, for as long as the host runs.
-pub(crate) async fn check_suspect_snapshots(inner: Arc<Inner>) {
-    while inner.pause(CHECK_INTERVAL).await {
-        for opened in inner.replicas_in_turn() {
-            let store = &opened.replica.parts.store;
-            let Some(snapshot) = store.snapshot().filter(|kept| kept.take_check_request()) else {
-                continue;
-            };
-            let mut pass = Pass::new(&inner, u64::MAX);
-            pass.snapshot(opened.replica.parts.group, store, &snapshot)
-                .await;
+    /// Checks snapshots whose transfer failed, for as long as the host runs.
+    pub(super) async fn check_suspect_snapshots(self: Arc<Self>) {
+        while self.lifecycle.pause(CHECK_INTERVAL).await {
+            for opened in self.replicas.replicas_in_turn() {
+                let store = &opened.replica.parts.store;
+                let Some(snapshot) = store.snapshot().filter(|kept| kept.take_check_request())
+                else {
+                    continue;
+                };
+                let mut pass = Pass::new(&self, u64::MAX);
+                pass.snapshot(opened.replica.parts.group, store, &snapshot)
+                    .await;
+            }
         }
     }
 }
 
 /// One pass over everything.
 struct Pass {
-    inner: Arc<Inner>,
+    scrubber: Arc<Scrubber>,
     bytes_per_second: u64,
     read: Counter,
     found: Counter,
@@ -160,9 +169,9 @@ struct Pass {
 }
 
 impl Pass {
-    fn new(inner: &Arc<Inner>, bytes_per_second: u64) -> Self {
+    fn new(scrubber: &Arc<Scrubber>, bytes_per_second: u64) -> Self {
         Self {
-            inner: Arc::clone(inner),
+            scrubber: Arc::clone(scrubber),
             bytes_per_second,
             read: counter!("psp_scrub_bytes_total"),
             found: counter!("psp_scrub_damage_total"),
@@ -172,8 +181,8 @@ impl Pass {
 
     /// Returns false if the pass was interrupted, mostly because the host stops. So do the methods that read one part.
     async fn run(&mut self) -> bool {
-        let inner = Arc::clone(&self.inner);
-        for opened in inner.replicas_in_turn() {
+        let scrubber = Arc::clone(&self.scrubber);
+        for opened in scrubber.replicas.replicas_in_turn() {
             if !self.tablet(&opened).await {
                 return false;
             }
@@ -188,8 +197,8 @@ impl Pass {
     }
 
     fn end(&self) {
-        let now = self.inner.clocks.wall();
-        let scrub = &self.inner.scrub;
+        let now = self.scrubber.node.clocks.wall();
+        let scrub = &self.scrubber;
         scrub.last.store(now.0, Ordering::Release);
         let passes = scrub.passes.fetch_add(1, Ordering::AcqRel) + 1;
         let seconds = u32::try_from(now.0 / 1000).unwrap_or(u32::MAX);
@@ -205,14 +214,17 @@ impl Pass {
     /// Counts the bytes that were read, and pauses to keep the rate. Returns false when the host stops.
     async fn rest(&self, bytes: u64) -> bool {
         self.read.increment(bytes);
-        self.inner.scrub.bytes.fetch_add(bytes, Ordering::AcqRel);
+        self.scrubber.bytes.fetch_add(bytes, Ordering::AcqRel);
         let micros = bytes.saturating_mul(1_000_000) / self.bytes_per_second;
-        self.inner.pause(Duration::from_micros(micros)).await
+        self.scrubber
+            .lifecycle
+            .pause(Duration::from_micros(micros))
+            .await
     }
 
     fn damaged(&self, pieces: u64) {
         self.found.increment(pieces);
-        self.inner.scrub.damage.fetch_add(pieces, Ordering::AcqRel);
+        self.scrubber.damage.fetch_add(pieces, Ordering::AcqRel);
     }
 
     /// Reads a replica's state. The tablet counts damage too, and the next round of `maintenance.rs` has the replica
@@ -260,7 +272,7 @@ impl Pass {
                 return false;
             }
             match step.next {
-                Some(next) if !self.inner.departures.is_under_way(group) => cursor = next,
+                Some(next) if !self.scrubber.departures.is_under_way(group) => cursor = next,
                 _ => return true,
             }
         }
@@ -274,7 +286,7 @@ impl Pass {
         snapshot: &Arc<Snapshot>,
     ) -> bool {
         for file in 0..snapshot.manifest().files.len() {
-            if self.inner.departures.is_under_way(group) {
+            if self.scrubber.departures.is_under_way(group) {
                 break;
             }
             let checked = Arc::clone(snapshot);
@@ -316,7 +328,8 @@ impl Pass {
         let mut cursor = LogCursor::default();
         loop {
             let cold = self
-                .inner
+                .scrubber
+                .disks
                 .log
                 .lock()
                 .as_ref()
@@ -332,7 +345,7 @@ impl Pass {
                     "a segment of the log is damaged: its groups purge it"
                 );
                 self.damaged(1);
-                let scrub = &self.inner.scrub;
+                let scrub = &self.scrubber;
                 scrub
                     .bad_segments
                     .fetch_max(generation + 1, Ordering::AcqRel);

@@ -12,7 +12,7 @@ use storage::log::LogEngine;
 use storage::state::TabletStore;
 
 use super::config::Engines;
-use super::groups;
+use super::disks::is_unused;
 use crate::message;
 
 /// Stores that no replica has taken over yet, and the last index in each, by the number of the group.
@@ -28,7 +28,7 @@ impl StartupStores {
     pub(super) fn open(engines: &Engines, log: &LogEngine) -> Self {
         let restored = Self::default();
         let used = log.groups().into_iter();
-        let used = used.filter(|raw| !groups::is_unused(&log.group(*raw)));
+        let used = used.filter(|raw| !is_unused(&log.group(*raw)));
         for raw in used.filter(|raw| GroupId::from_raw(*raw).is_some()) {
             match engines.state.open(&engines.groups, raw) {
                 Ok(store) => {

@@ -7,9 +7,10 @@ use model::state::Key;
 use model::time::UnixMillis;
 use tokio::time::Instant;
 
-use super::meta_change::{META_TIMEOUT, propose};
+use super::change_error::ClusterChangeError;
+use super::meta_change::META_TIMEOUT;
+use super::running::Host;
 use super::token::id_of;
-use super::{ClusterChangeError, Host};
 use crate::group::{barrier, view_of};
 
 /// A join token that still admits nodes.
@@ -28,10 +29,10 @@ impl Host {
     /// The meta group's state with all changes that were acknowledged before. `None` if the group does not answer.
     pub fn current_map(&self) -> BoxFuture<'_, Option<MetaState>> {
         Box::pin(async move {
-            let meta = self.inner.meta()?;
+            let meta = self.parts.core.replicas.meta()?;
             barrier(
                 &meta.replica,
-                self.inner.reads(),
+                self.parts.core.links.reads(),
                 Instant::now() + META_TIMEOUT,
             )
             .await
@@ -45,8 +46,8 @@ impl Host {
         Box::pin(async move {
             let tokens = self.current_map().await?.tokens.into_iter();
             let (view, now) = (
-                view_of(&self.inner.meta()?.replica).ok()?,
-                self.inner.clocks.wall(),
+                view_of(&self.parts.core.replicas.meta()?.replica).ok()?,
+                self.parts.core.node.clocks.wall(),
             );
             tokens
                 .filter(|(_, until)| *until > now)
@@ -78,6 +79,6 @@ impl Host {
             hash: token.hash,
             until: UnixMillis(0),
         };
-        Box::pin(async move { propose(&self.inner, end).await.map(drop) })
+        Box::pin(async move { self.parts.meta_changes.propose(end).await.map(drop) })
     }
 }

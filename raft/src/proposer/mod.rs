@@ -33,10 +33,11 @@ use self::batch_delay::BatchDelay;
 pub(crate) use self::kind::{GroupKind, MetaKind, ShardKind};
 use self::pause::pause_after;
 use crate::format::ClusterFormat;
+use crate::handle::Raft;
 use crate::log_time::LogTime;
 use crate::shard::ProposeError;
 use crate::traced_entries::TracedEntries;
-use crate::types::{Callback, Raft, WriteResult};
+use crate::types::{Callback, WriteResult};
 
 /// Maximum number of commands that wait for an entry.
 const MAX_WAITING: usize = 8192;

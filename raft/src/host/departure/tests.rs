@@ -7,6 +7,7 @@ use storage::disk::CrashKeeps;
 use tokio::time::Instant;
 
 use super::*;
+use crate::host::parts::Parts;
 use crate::testing::{Cluster, read, shard};
 
 const FIRST: NodeId = NodeId(1);
@@ -32,18 +33,23 @@ async fn with_a_spare_node(seed: u64, rocksdb: Option<&Path>) -> Cluster {
     cluster
 }
 
-fn inner(cluster: &Cluster, node: NodeId) -> &Arc<Inner> {
-    &cluster.host(node).inner
+fn parts(cluster: &Cluster, node: NodeId) -> &Arc<Parts> {
+    &cluster.host(node).parts
 }
 
 fn stage(cluster: &Cluster, node: NodeId) -> Option<DepartureStage> {
-    let departure = inner(cluster, node).departures.of(shard(0));
+    let departure = parts(cluster, node).deleter.departures.of(shard(0));
     departure.map(|departure| departure.stage)
 }
 
 fn has_files(cluster: &Cluster, node: NodeId) -> bool {
-    let inner = inner(cluster, node);
-    let groups = inner.state.groups(&inner.folder).unwrap();
+    let parts = parts(cluster, node);
+    let groups = parts
+        .core
+        .disks
+        .state
+        .groups(&parts.core.disks.folder)
+        .unwrap();
     groups.contains(&shard(0).to_raw())
 }
 
@@ -77,13 +83,19 @@ async fn a_replica_is_deleted_after_its_last_reader_and_a_crash_and_may_return()
     drain(&cluster, SOURCE).await;
     until_whole(&cluster, SPARE).await;
     until_stage(&cluster, SOURCE, DepartureStage::Deleting).await;
-    let departure = inner(&cluster, SOURCE).departures.of(shard(0)).unwrap();
-    delete(inner(&cluster, SOURCE), shard(0), departure)
+    let departure = parts(&cluster, SOURCE)
+        .deleter
+        .departures
+        .of(shard(0))
+        .unwrap();
+    parts(&cluster, SOURCE)
+        .deleter
+        .delete(shard(0), departure)
         .await
         .unwrap();
     assert!(has_files(&cluster, SOURCE), "a reader has them open");
     let log = |cluster: &Cluster| {
-        let log = inner(cluster, SOURCE).log.lock();
+        let log = parts(cluster, SOURCE).core.disks.log.lock();
         log.as_ref().unwrap().group(shard(0).to_raw())
     };
     assert_eq!(
@@ -95,7 +107,13 @@ async fn a_replica_is_deleted_after_its_last_reader_and_a_crash_and_may_return()
     cluster.kill(SOURCE, CrashKeeps::Nothing).await;
     drop(view);
     cluster.start(SOURCE).await.unwrap();
-    assert!(inner(&cluster, SOURCE).open_replica(shard(0)).is_none());
+    assert!(
+        parts(&cluster, SOURCE)
+            .core
+            .replicas
+            .open_replica(shard(0))
+            .is_none()
+    );
     until_stage(&cluster, SOURCE, DepartureStage::Deleted).await;
     assert!(!has_files(&cluster, SOURCE));
 
@@ -119,9 +137,7 @@ async fn a_returning_replica_elects_no_node_that_has_missed_the_move() {
     cluster.isolate(SOURCE);
     cluster.net.heal(STALE, SOURCE);
     cluster.net.heal(SOURCE, STALE);
-    groups::open(inner(&cluster, SOURCE), shard(0))
-        .await
-        .unwrap();
+    parts(&cluster, SOURCE).opener.open(shard(0)).await.unwrap();
     let later = Instant::now() + Duration::from_secs(4);
     let has_no_leader = |cluster: &Cluster| {
         assert!(!cluster.group(STALE, shard(0)).is_leader());
@@ -153,20 +169,18 @@ async fn a_lost_node_is_replaced_and_keeps_its_replica_until_a_majority_holds_al
 
     // The node learns of the move, while two of the shard's three voters are closed.
     for node in [STALE, SPARE] {
-        let departures = &inner(&cluster, node).departures;
-        departures.under_way.lock().insert(shard(0));
-        assert!(groups::close(inner(&cluster, node), shard(0)).await);
+        let departures = &parts(&cluster, node).deleter.departures;
+        departures.begin(shard(0));
+        assert!(parts(&cluster, node).groups.close(shard(0)).await);
     }
     cluster.start(SOURCE).await.unwrap();
-    let knows = |cluster: &Cluster| !groups::is_listed(inner(cluster, SOURCE), shard(0));
+    let knows = |cluster: &Cluster| !parts(cluster, SOURCE).groups.is_listed(shard(0));
     cluster.until("it knows of the move", knows).await;
     cluster.until_passed(CHECK_INTERVAL * 3).await;
     assert_eq!(stage(&cluster, SOURCE), None);
 
-    inner(&cluster, SPARE).departures.cancel(shard(0));
-    groups::open(inner(&cluster, SPARE), shard(0))
-        .await
-        .unwrap();
+    parts(&cluster, SPARE).deleter.departures.cancel(shard(0));
+    parts(&cluster, SPARE).opener.open(shard(0)).await.unwrap();
     until_stage(&cluster, SOURCE, DepartureStage::Deleted).await;
     assert!(!has_files(&cluster, SOURCE));
     cluster.stop_all().await;
@@ -177,8 +191,7 @@ async fn an_erasure_waits_until_the_log_has_no_entries_of_a_deleted_replica() {
     let mut cluster = with_a_spare_node(94, None).await;
     drain(&cluster, SOURCE).await;
     until_stage(&cluster, SOURCE, DepartureStage::Deleted).await;
-    let purged =
-        |cluster: &Cluster| purge_erased::purged_erasures(inner(cluster, SOURCE), shard(0));
+    let purged = |cluster: &Cluster| parts(cluster, SOURCE).purger.purged_erasures(shard(0));
     assert_eq!(purged(&cluster), Some(0));
     cluster
         .until("nothing is left", |cluster| purged(cluster).is_none())
@@ -203,8 +216,15 @@ async fn the_outage_of_a_whole_region_makes_no_node_lost() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_state_that_a_crash_left_without_a_log_is_deleted() {
     let mut cluster = with_a_spare_node(96, None).await;
-    let spare = inner(&cluster, SPARE);
-    drop(spare.state.open(&spare.folder, shard(0).to_raw()).unwrap());
+    let spare = parts(&cluster, SPARE);
+    drop(
+        spare
+            .core
+            .disks
+            .state
+            .open(&spare.core.disks.folder, shard(0).to_raw())
+            .unwrap(),
+    );
     cluster.stop(SPARE).await;
     cluster.start(SPARE).await.unwrap();
     until_stage(&cluster, SPARE, DepartureStage::Deleted).await;

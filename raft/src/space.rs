@@ -5,11 +5,11 @@
 //! needs. All others are refused as on a full disk. The disk is checked once a second, and the reserve is much more
 //! than the writes of a second.
 //!
-//! One full disk of three stops no write: its node transfers its leaderships to nodes that have space (`balance.rs`),
-//! and a commit needs only a majority. A group refuses writes if the disk of one of its voters is short of space, and
-//! fewer than a majority have said in their last probes that they have space. More writes would fill disks without
-//! which nothing can be committed. A silent voter counts as one without space. But without a disk that is short of
-//! space, silent voters lead to no refusal.
+//! One full disk of three stops no write: its node transfers its leaderships to nodes that have space
+//! (`host/balance.rs`), and a commit needs only a majority. A group refuses writes if the disk of one of its voters is
+//! short of space, and fewer than a majority have said in their last probes that they have space. More writes would
+//! fill disks without which nothing can be committed. A silent voter counts as one without space. But without a disk
+//! that is short of space, silent voters lead to no refusal.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -132,7 +132,7 @@ fn reserve(size: u64) -> u64 {
 }
 
 /// Size and free bytes of the file system of this folder.
-pub(super) fn size_and_free(folder: &Path) -> Option<(u64, u64)> {
+pub(crate) fn size_and_free(folder: &Path) -> Option<(u64, u64)> {
     match rustix::fs::statvfs(folder) {
         Ok(found) => {
             let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
