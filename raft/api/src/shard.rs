@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use model::id::{GroupId, NodeId, TenantId};
 use model::meta::{MetaCommand, MetaOutcome};
+use model::placement::ShardTable;
 use model::shard::{Command, Event, Outcome};
 use model::state::StateRead;
 use model::time::UnixMillis;
@@ -37,6 +38,9 @@ pub enum ProposeError {
     /// The disk is full. The command was not appended.
     #[error("disk full")]
     DiskFull,
+    /// A split has given the command's slot to another shard. The command has changed nothing.
+    #[error("the slot is in another shard")]
+    OtherShard,
     /// The command may or may not be applied.
     #[error("outcome unknown")]
     Unknown,
@@ -87,7 +91,8 @@ pub trait ShardGroup: Send + Sync + 'static {
     /// See [`BarrierError`].
     async fn barrier(&self, timeout: Duration) -> Result<(), BarrierError>;
 
-    /// A consistent view of what this replica has applied. A later view is never older.
+    /// A consistent view of what this replica has applied. A later view is never older. After a split it has only the
+    /// shard's own slots ([`model::shard::split::OwnView`]).
     ///
     /// # Errors
     /// When the replica is closed. Its store may then have an older state, from another replica.
@@ -149,8 +154,8 @@ pub trait EventSink: Send + Sync + 'static {
     /// The ledgers of these tenants in this group may have new events for the usage sink. A view shows them by now.
     fn ledgers_changed(&self, _group: GroupId, _tenants: &[TenantId]) {}
 
-    /// A snapshot replaced the group's state, or the replica has moved away. The events of some entries are not
-    /// delivered.
+    /// A snapshot replaced the group's state, the shard was split, or the replica has moved away. The events of some
+    /// sessions are not delivered.
     fn snapshot_installed(&self, group: GroupId);
 }
 
@@ -171,6 +176,9 @@ pub trait Topology: Send + Sync + 'static {
     fn regions(&self) -> Vec<(model::id::RegionId, u16)> {
         vec![self.region()]
     }
+
+    /// The table of one of [`Self::regions`]. Called for each request, so it must be fast.
+    fn shard_table(&self, region: model::id::RegionId) -> Option<ShardTable>;
 
     /// Whether there are other regions than this node's. Called for each request, so it must be fast.
     fn has_other_regions(&self) -> bool {
@@ -224,6 +232,12 @@ pub trait Topology: Send + Sync + 'static {
     /// more, or `None` if the disk has nothing of the group.
     fn purged_erasures(&self, _group: GroupId) -> Option<u64> {
         Some(u64::MAX)
+    }
+
+    /// Whether this node's disk may have keys of sessions in the files of a shard that has given them away, or was split
+    /// off without them. Also true while the node's own table of its region has fewer than `shards` shards.
+    fn has_split_remains(&self, _shards: u16) -> bool {
+        false
     }
 
     /// Reports whether this node lacks the cluster's master key. A node that lacks it should lead no group.

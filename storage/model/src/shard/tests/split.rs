@@ -118,7 +118,7 @@ fn in_slot(number: u8) -> SessionId {
 /// A command for a session that `whole` would carry out in its present state, or a sweep.
 fn command_for(whole: &mut Shard, number: u8, kind: u8) -> Command {
     let (tenant, session) = (TENANT, in_slot(number));
-    let policy = Policy { retention: Retention { revisions: Some(2), days: None }, replication_kind: ReplicationKind::Copied, ..Policy::default() };
+    let policy = Policy { retention: Retention { revisions: Some(2), ..Retention::default() }, replication_kind: ReplicationKind::Copied, ..Policy::default() };
     let content = Content { plain_bytes: u64::from(kind).saturating_add(1), ..content("text") };
     let (request, guard, idempotency) = (whole.tag(), Added::default(), None);
     match (whole.record(session), kind) {
