@@ -31,7 +31,6 @@ tlsSecret: ""
 # The nodes that store sessions: a StatefulSet.
 nodes:
   replicas: 3 # The least number: a lower one stops no node. Not used with autoscaling.provider "kubernetes".
-  presentReplicas: 0 # Only without `lookup`, for a StatefulSet that the chart of 0.9.0 has made: the number that it has now.
   storage: # Kubernetes allows no change of these after the installation.
     size: 20Gi
     className: "" # Default: the cluster's default class.

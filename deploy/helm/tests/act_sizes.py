@@ -1,12 +1,13 @@
 """No installation, upgrade, rollback or `kubectl apply` lowers the number of nodes that the autoscaler has set."""
 
-from control_plane import CORE, until
+from control_plane import CORE, NAMESPACE, until
 from stage import NAME, NODES, Stage, refusal
 
 SIZE = 5
 # Any load is too much for a hundredth of a processor. So the autoscaler grows to a number that the manifest lacks.
 GROWING = (f"autoscaling.maxNodes={SIZE}", "nodes.resources.requests.cpu=10m")
 OLD = (*GROWING, "image.tag=old")
+UNGUARDED = (*GROWING, "guards.enabled=false")
 # As Helm 3 does. Helm 4 continues so with a release of Helm 3.
 CLIENT_SIDE = "--server-side=false"
 ATOMIC = ["--rollback-on-failure", "--timeout=25s"]
@@ -59,7 +60,7 @@ def a_lower_scale_stops_no_node_that_is_not_drained(stage: Stage) -> None:
 
 
 def a_statefulset_that_is_created_again_keeps_its_pods(stage: Stage) -> None:
-    """Operators do that to change an immutable field, or to take the old chart's number out of the release."""
+    """Operators do that to change an immutable field."""
     pods = stage.running()
     stage.api.kubectl("delete", NODES, "--cascade=orphan")
     stage.helm("upgrade", *GROWING)
@@ -143,25 +144,56 @@ def the_old_chart_is_applied_and_grows(stage: Stage) -> None:
     grow(stage)
 
 
-def the_first_apply_is_refused_until_kubectl_forgets_the_number(stage: Stage) -> None:
-    """As docs/kubernetes.md says. The value `nodes.presentReplicas` is the other way."""
+def migrate(stage: Stage, *flags: str) -> None:
+    """Runs the script, which stops no pod."""
     pods = stage.running()
-    error = refusal(lambda: stage.apply(*GROWING))
+    stage.migrate(*flags)
     keeps_all(stage, pods)
-    assert "StatefulSet" in error, error
-    stage.apply(*GROWING, f"nodes.presentReplicas={SIZE}", flags=["--dry-run=server"])
-    nodes = stage.helm("template", *GROWING, flags=["--show-only=templates/nodes.yaml"])
-    stage.api.kubectl("apply", "set-last-applied", "--filename=-", text=nodes)
-    stage.apply(*GROWING)
-    keeps_all(stage, {})
+
+
+def the_first_apply_is_refused_until_the_migration(stage: Stage) -> None:
+    """Neither it nor the next one stops a node while pod 0 is down."""
+    with stage.without_pod_0() as others:
+        unguarded = refusal(stage.migrate)
+        error = refusal(lambda: stage.apply(*GROWING))
+        keeps_all(stage, others)
+        assert "updates to statefulset spec" in error, error
+        assert "apply the new chart first" in unguarded, unguarded
+        migrate(stage)
+        stage.apply(*GROWING)
+        keeps_all(stage, others)
     stage.settle(SIZE)
-    assert not pods.items() & stage.running().items()
+    assert not others.items() & stage.running().items()
 
 
 def the_old_chart_cannot_be_applied_again(stage: Stage) -> None:
     """It says three nodes."""
     error = refusal(lambda: stage.apply(*OLD, flags=["--dry-run=server"], chart=stage.old_chart()))
-    assert "would lower the number of nodes from 5 to 3" in error, error
+    assert "updates to statefulset spec" in error, error
+
+
+def an_upgrade_without_guards_is_refused_until_the_migration(stage: Stage) -> None:
+    """Then a failed one is rolled back to the old chart, with all nodes."""
+    pods = stage.running()
+    del pods[f"{NAME}-{SIZE - 1}"]
+    error = refusal(lambda: stage.helm("upgrade", *UNGUARDED, "image.tag=missing", flags=ATOMIC))
+    keeps_all(stage, pods)
+    assert f"scripts/migrate.sh {NAMESPACE} {NAME} --without-guards" in error, error
+    migrate(stage, "--without-guards")
+    assert refusal(lambda: stage.helm("upgrade", *UNGUARDED, "image.tag=missing", flags=ATOMIC))
+    keeps_all(stage, pods)
+    stage.settle(SIZE)
+
+
+def a_rollback_without_guards_keeps_all_nodes(stage: Stage) -> None:
+    """Helm does not wait, so it takes the upgrade for a success. The first revision said three nodes."""
+    last, others = f"{NAME}-{SIZE - 1}", stage.running()
+    before = others.pop(last)
+    stage.helm("upgrade", *UNGUARDED, "image.tag=missing")
+    until("the last pod is pending", lambda: stage.running().get(last, before) != before)
+    stage.api.helm("rollback", NAME, "1")
+    keeps_all(stage, others)
+    stage.settle(SIZE)
 
 
 SCENES = [
@@ -185,6 +217,15 @@ FROM_THE_OLD_CHART_BY_HELM_4 = [
 ]
 FROM_THE_OLD_CHART_BY_APPLY = [
     the_old_chart_is_applied_and_grows,
-    the_first_apply_is_refused_until_kubectl_forgets_the_number,
+    the_first_apply_is_refused_until_the_migration,
     the_old_chart_cannot_be_applied_again,
+]
+FROM_THE_OLD_CHART_BY_HELM_THEN_APPLY = [
+    the_old_chart_is_installed_and_grows,
+    the_first_apply_is_refused_until_the_migration,
+]
+FROM_THE_OLD_CHART_WITHOUT_GUARDS = [
+    the_old_chart_is_installed_and_grows,
+    an_upgrade_without_guards_is_refused_until_the_migration,
+    a_rollback_without_guards_keeps_all_nodes,
 ]

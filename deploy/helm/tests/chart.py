@@ -61,7 +61,6 @@ COMBINATIONS: dict[str, Json] = {
         "nodes": {
             **POD,
             "replicas": 5,
-            "presentReplicas": 7,
             "storage": {"size": "1Ti", "className": "fast"},
             "config": {
                 "worker_threads": 4,

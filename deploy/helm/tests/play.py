@@ -27,6 +27,8 @@ ACTS: dict[str, Sequence[Scene]] = {
     "old-helm": act_sizes.FROM_THE_OLD_CHART_BY_HELM,
     "old-helm-4": act_sizes.FROM_THE_OLD_CHART_BY_HELM_4,
     "old-apply": act_sizes.FROM_THE_OLD_CHART_BY_APPLY,
+    "old-helm-apply": act_sizes.FROM_THE_OLD_CHART_BY_HELM_THEN_APPLY,
+    "old-unguarded": act_sizes.FROM_THE_OLD_CHART_WITHOUT_GUARDS,
     "credentials": act_credentials.SCENES,
     "lifecycle": act_lifecycle.SCENES,
 }

@@ -69,6 +69,11 @@ class Stage:
         """Runs `helm template | kubectl apply`."""
         self.api.kubectl("apply", *flags, "--filename=-", text=self.helm("template", *settings, chart=chart))
 
+    def migrate(self, *flags: str) -> None:
+        """Runs the chart's script for a StatefulSet of 0.9.0, against this control plane and no other."""
+        variables = [f"KUBECONFIG={self.api.kubeconfig}", f"KUBECACHEDIR={self.api.folder}/kubectl"]
+        run("env", *variables, "sh", CHART / "scripts/migrate.sh", NAMESPACE, NAME, *flags)
+
     def pspd_in(self, pod: str, *arguments: str) -> str:
         """Runs `kubectl exec POD -- pspd`."""
         return self.machines.pod(pod).sandbox.execute("pspd", *arguments)

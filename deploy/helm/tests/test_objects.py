@@ -96,13 +96,12 @@ def test_threads_follow_the_processors(resources: Json, threads: int | None) -> 
     assert [tomllib.loads(files[it]).get("worker_threads") for it in ("node.toml", "edge.toml")] == [threads] * 2
 
 
-def test_only_a_statefulset_of_the_old_chart_has_a_number_of_replicas() -> None:
+def test_the_statefulset_has_no_number_of_replicas_and_the_selector_of_a_migrated_one() -> None:
+    script = (CHART / "scripts/migrate.sh").read_text()
     for combination in COMBINATIONS:
         spec = one(combination, "StatefulSet")["spec"]
-        is_old = combination == "everything"
-        assert spec.get("replicas") == (7 if is_old else None)
-        # The selector of 0.9.0, which is immutable.
-        assert ("app.kubernetes.io/name" in spec["selector"]["matchLabels"]) == is_old
+        assert "replicas" not in spec
+        assert f"expressions='{json.dumps(spec['selector']['matchExpressions'])}'" in script
 
 
 def test_a_kubernetes_without_admission_policies_needs_consent() -> None:
@@ -135,7 +134,7 @@ def test_the_values_of_the_old_chart_can_be_reused(tmp_path: Path, values: Json)
     defaults = yaml.safe_load((chart / "values.yaml").read_text())
     for key in ("backup", "guards", "prometheusRule", "dashboards"):
         del defaults[key]
-    del defaults["nodes"]["presentReplicas"], defaults["serviceMonitor"]["cluster"]
+    del defaults["serviceMonitor"]["cluster"]
     (chart / "values.yaml").write_text(json.dumps(defaults))
     rendered = helm(["template", "psp-edge"], values, chart)
     assert rendered.returncode == 0, rendered.stderr

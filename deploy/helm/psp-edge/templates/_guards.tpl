@@ -46,8 +46,8 @@ size:
     - expression: object.spec.replicas >= oldObject.spec.replicas
       messageExpression: >-
         'this would lower the number of nodes from ' + string(oldObject.spec.replicas) + ' to ' +
-        string(object.spec.replicas) + ' without a drain. Use helm upgrade, or set nodes.presentReplicas to ' +
-        string(oldObject.spec.replicas) + '. To shrink, drain the last node and use kubectl scale'
+        string(object.spec.replicas) + ' without a drain. Use helm upgrade, or run scripts/migrate.sh of the chart. ' +
+        'To shrink, drain the last node and use kubectl scale'
 
 majority:
   paramKind: {apiVersion: apps/v1, kind: StatefulSet}

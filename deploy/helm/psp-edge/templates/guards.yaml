@@ -6,7 +6,7 @@ change of a parameter again once no binding has named its kind (kubernetes/kuber
 */ -}}
 {{- if include "psp-edge.isGuarded" . }}
 {{- if semverCompare "<1.30.0-0" .Capabilities.KubeVersion.Version }}
-{{- fail (printf "Kubernetes %s has no admission policies, so a rollout could stop a majority of the nodes, and a rollback could remove nodes without a drain: use 1.30 or later, or accept that with guards.enabled=false" .Capabilities.KubeVersion.Version) }}
+{{- fail (printf "Kubernetes %s has no admission policies, so a rollout could stop a majority of the nodes: use 1.30 or later, or accept that with guards.enabled=false" .Capabilities.KubeVersion.Version) }}
 {{- end }}
 {{- $name := include "psp-edge.name" . }}
 {{- $namespace := .Release.Namespace }}

@@ -4,20 +4,24 @@
 The manifest has no number of replicas, so no upgrade, rollback or `kubectl apply` changes it. size-job.yaml raises it.
 
 The chart of 0.9.0 had one, and a tool that takes it out of its manifest resets it to 1. So a StatefulSet of that chart
-keeps its present number in the manifest, until a server-side apply no longer owns it. Without `lookup`, the selector
-protects it: it has one label less than in 0.9.0 and is immutable, so an apply that would take the number out is refused.
+keeps its present number in the manifest, until a server-side apply no longer owns it or scripts/migrate.sh has run. Only
+the guards refuse a rollback to a lower one.
+
+Without `lookup`, the selector protects such a StatefulSet. It is immutable and has an expression that 0.9.0 lacks, so
+every kind of apply is refused. Else the first one could reset the number, or begin a rollout before the guards act.
 */ -}}
-{{- $selector := include "psp-edge.selector" $node | fromYaml -}}
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
-{{- $replicas := .Values.nodes.presentReplicas | default 0 -}}
-{{- $hasOldSelector := ne (int $replicas) 0 -}}
-{{- if $live -}}
-{{- $hasOldSelector = hasKey $live.spec.selector.matchLabels "app.kubernetes.io/name" -}}
+{{- $isOld := and $live (not $live.spec.selector.matchExpressions) -}}
+{{- $replicas := 0 -}}
+{{- if $isOld -}}
+{{- if not (include "psp-edge.isGuarded" .) -}}
+{{- fail (printf "the StatefulSet %s is from the chart of 0.9.0, so with guards.enabled=false a rollback could remove nodes without a drain. Run this script of the chart, which stops no pod, and upgrade again: sh scripts/migrate.sh %s %s --without-guards" $name .Release.Namespace $name) -}}
+{{- end -}}
 {{- $managers := list -}}
 {{- range $live.metadata.managedFields -}}
 {{- $managers = append $managers (.subresource | default (print .manager " " .operation)) -}}
 {{- end -}}
-{{- $replicas = ternary $live.spec.replicas 0 (and $hasOldSelector (not (and (has "helm Apply" $managers) (has "scale" $managers)))) -}}
+{{- $replicas = ternary 0 $live.spec.replicas (and (has "helm Apply" $managers) (has "scale" $managers)) -}}
 {{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -37,7 +41,11 @@ spec:
   # The controller looks again this long after a pod became ready. Else it may take minutes to repeat a refused deletion.
   minReadySeconds: 2
   selector:
-    matchLabels: {{- ternary $selector (omit $selector "app.kubernetes.io/name") $hasOldSelector | toYaml | nindent 6 }}
+    {{- if not $isOld }}
+    # Kubernetes forbids this update of a StatefulSet from the chart of 0.9.0: run the chart's scripts/migrate.sh first.
+    matchExpressions: [{key: app.kubernetes.io/component, operator: Exists}]
+    {{- end }}
+    matchLabels: {{- include "psp-edge.selector" $node | nindent 6 }}
   template: {{- include "psp-edge.server" $node | nindent 4 }}
   volumeClaimTemplates:
     - metadata:
