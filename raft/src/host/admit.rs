@@ -12,10 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::codec::{self, Blob};
 use model::format::Format;
-use model::id::{NodeId, RegionId, RequestId};
-use model::meta::{
-    INVALID_TOKEN, MetaCommand, MetaOutcome, MetaState, NodeAddress, NodePhase, NodeRole,
-};
+use model::id::{NodeId, RequestId};
+use model::meta::{INVALID_TOKEN, MetaCommand, MetaOutcome, MetaState, NodePhase, NodeRole};
 use model::rebalance::groups_needing;
 
 use super::change_error::ClusterChangeError;
@@ -305,8 +303,8 @@ impl Admissions {
     pub(super) async fn admit_for_test(
         &self,
         request: RequestId,
-        region: RegionId,
-        address: NodeAddress,
+        region: model::id::RegionId,
+        address: model::meta::NodeAddress,
         replaces: Option<NodeId>,
     ) -> Result<(NodeId, MetaState), ClusterChangeError> {
         let any = TokenScope::default();
