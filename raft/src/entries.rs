@@ -33,6 +33,8 @@ pub(crate) struct Effects {
     pub(crate) membership: Option<StoredMembership>,
     /// The state's format after these changes.
     pub(crate) format: Format,
+    /// The new shard, if the last entry has split this one.
+    pub(crate) child: Option<shard::split::Child>,
 }
 
 impl Effects {
@@ -93,6 +95,7 @@ fn apply_data(
             let applied = shard::apply(txn, &entry)?;
             effects.log_time = effects.log_time.max(entry.log_time);
             effects.events.extend(applied.events);
+            effects.child = applied.child;
             effects.active_tenants.extend(applied.active_tenants);
             Ok(ApplyReply::Shard(applied.outcomes))
         }

@@ -9,9 +9,10 @@ use async_trait::async_trait;
 use model::id::{GroupId, NodeId};
 use model::meta::{MetaCommand, MetaOutcome, MetaState};
 use model::shard::records::{MoveAction, RecordStep};
+use model::shard::split::is_for_other_shard;
 use model::shard::{
-    BillingStep, Command, KeyCommand, MoveStep, NameStep, Outcome, ReplicationStep, ShardHead,
-    next_due,
+    BillingStep, Command, KeyCommand, MoveStep, NameStep, Outcome, Rejection, ReplicationStep,
+    ShardHead, next_due,
 };
 use model::state::StateRead;
 use model::time::UnixMillis;
@@ -47,7 +48,8 @@ impl ShardReplica {
     /// that other regions may have taken over the sessions of this one: the sweep then keeps what these regions may
     /// still need.
     pub(crate) async fn sweep(&self, is_isolated: bool) {
-        let due = || next_due(&SharedView(self.replica.parts.store.current().view()));
+        let parts = &self.replica.parts;
+        let due = || next_due(&parts.progress.own_view(&parts.store)?);
         while let Some(now) = self.replica.time.next()
             && self.replica.role().is_ready_leader
         {
@@ -97,6 +99,16 @@ impl ShardGroup for ShardReplica {
                 .filter(|leader| *leader != self.replica.parts.me);
             return Err(ProposeError::NotLeader { leader });
         }
+        // So that no key of a session enters the log of a shard that has given it away.
+        if self
+            .replica
+            .parts
+            .progress
+            .slots()
+            .is_some_and(|own| is_for_other_shard(&command, own))
+        {
+            return Err(ProposeError::OtherShard);
+        }
         self.replica.requests.fetch_add(1, Ordering::Relaxed);
         let log = &self.replica.parts.log;
         // A full disk must not stop commands that free space, or that billing, limits and audit logs depend on.
@@ -137,6 +149,7 @@ impl ShardGroup for ShardReplica {
             }
             Command::Delete { .. }
             | Command::Sweep
+            | Command::Split(_)
             | Command::Activate { .. }
             | Command::Book(_)
             | Command::DropBooked(_)
@@ -162,7 +175,10 @@ impl ShardGroup for ShardReplica {
         let outcome = spans::within(span.context(), proposed).await;
         let outcome = outcome.inspect_err(|_| span.fail("not_committed"))?;
         // A reply with fewer outcomes than commands belongs to another entry.
-        outcome.ok_or(ProposeError::Unknown)
+        match outcome.ok_or(ProposeError::Unknown)? {
+            Outcome::Rejected(Rejection::OtherShard) => Err(ProposeError::OtherShard),
+            outcome => Ok(outcome),
+        }
     }
 
     async fn barrier(&self, timeout: Duration) -> Result<(), BarrierError> {
@@ -242,10 +258,10 @@ impl ShardGroup for ShardReplica {
 pub(crate) fn view_of(
     replica: &Replica,
 ) -> Result<Arc<dyn StateRead + Send + Sync>, ReplicaClosed> {
-    let view = replica.parts.store.current().view();
+    let view = replica.parts.progress.own_view(&replica.parts.store);
     // Checked after the view is taken: only the store of a closed replica may get another replica's state.
     match replica.is_closed() {
-        false => Ok(view),
+        false => view.map_err(|_damaged| ReplicaClosed),
         true => Err(ReplicaClosed),
     }
 }

@@ -38,6 +38,8 @@ pub(crate) const RELEASE: Kind = Kind(23);
 pub(crate) const FOUNDING: Kind = Kind(24);
 /// A node's report of its credentials, without their values. Since pspd 0.10.0.
 pub(crate) const CREDENTIALS: Kind = Kind(25);
+/// How much the shards store that a node leads. Since format 15.
+pub(crate) const SHARD_SIZES: Kind = Kind(26);
 /// A call for the node's session service.
 pub(crate) const SERVICE: Kind = Kind(32);
 /// A relayed call of kind [`META`] or [`SERVICE`], for a node that its sender cannot reach.

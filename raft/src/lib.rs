@@ -9,8 +9,9 @@
 //! | `log_time`, `sleep`, `lease`, `acks`, `timing` | clocks, leases and Raft timers |
 //! | `node_files` | small files, among them the restart counter by which peers notice an old disk |
 //! | [`random`], [`blocking`], [`watch`] | random numbers, blocking work and watched values that simulations repeat |
-//! | `log_store`, `entries`, `state_machine`, `snapshot`, `network`, `replica_server` | openraft's storage and RPCs |
+//! | `log_store`, `entries`, `state_machine`, `progress`, `snapshot`, `network`, `replica_server` | openraft's storage and RPCs |
 //! | `fetch` | copies another replica's state to a replica whose state is damaged |
+//! | `fork` | the first state of a shard that a split makes |
 //! | `space` | the disks' reserve, below which groups refuse writes |
 //! | `format` | the format that the cluster writes, and the note about it in the node's folder |
 //! | `types`, `handle`, `runtime`, `message`, `kinds` | openraft's type parameters, their encoding, and the numbers of calls between nodes |
@@ -33,6 +34,7 @@ mod copy_pace;
 mod entries;
 pub mod error;
 mod fetch;
+mod fork;
 mod format;
 mod group;
 mod handle;
@@ -44,6 +46,7 @@ mod message;
 mod metrics;
 mod network;
 mod node_files;
+mod progress;
 mod proposer;
 mod reads;
 mod replica;

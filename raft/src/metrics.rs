@@ -1,10 +1,11 @@
-//! The host's metrics of its log and its groups. Most are set once a second. The label `group` has at most 65 values on
-//! a node.
+//! The host's metrics of its log and its groups. Most are set once a second. The label `group` has a value for each
+//! replica of the node.
 
 use metrics::{Counter, Gauge, counter, gauge};
 use model::codec;
 use model::format::Format;
 use model::id::{GroupId, RegionId, ShardId, TenantId};
+use model::meta::RegionRecord;
 use model::shard::{TenantCounters, retained_bytes};
 use model::state::{Key, StateError, StateRead};
 use openraft::async_runtime::watch::WatchReceiver;
@@ -117,6 +118,11 @@ pub(crate) struct Contents {
 }
 
 impl Contents {
+    /// The documents and their older versions, before compression.
+    pub(crate) const fn bytes(&self) -> u64 {
+        self.current_bytes.saturating_add(self.retained_bytes)
+    }
+
     /// Reads two stored counters of each tenant, and no session. Blocks.
     pub(crate) fn read(state: &impl StateRead) -> Result<Self, StateError> {
         let mut sum = Self::default();
@@ -191,6 +197,13 @@ pub(crate) fn set_placement(moving: usize, lacking: usize, lost: usize) {
     gauge!("psp_groups_moving").set(number(moving));
     gauge!("psp_shards_under_replicated").set(number(lacking));
     gauge!("psp_nodes_lost").set(number(lost));
+}
+
+/// Sets how many shards this node's region has and wants, and whether one is being split.
+pub(crate) fn set_shards(region: &RegionRecord) {
+    gauge!("psp_shards").set(f64::from(region.shards));
+    gauge!("psp_shards_wanted").set(f64::from(region.splits.wanted.max(region.shards)));
+    gauge!("psp_shards_splitting").set(f64::from(u8::from(region.splits.under_way.is_some())));
 }
 
 /// The gauge that says whether this node should not lead, for this reason.
@@ -339,6 +352,12 @@ fn describe_sizes() {
         gauge "psp_sessions";
         /// Size of a shard's current documents before compression, and of its retained versions and deleted sessions.
         gauge "psp_stored_bytes" in Bytes;
+        /// Shards of this node's region. Each split adds one.
+        gauge "psp_shards";
+        /// Shards that an operator or the autoscaler wants this node's region to have, or those that it has.
+        gauge "psp_shards_wanted";
+        /// 1 while a shard of this node's region is being split.
+        gauge "psp_shards_splitting";
         /// Storing nodes that are members of this node's region, running or not. Edges do not report it.
         gauge "psp_region_nodes";
     }

@@ -37,8 +37,8 @@ use openraft::raft::{
 use tokio::time::{Instant, sleep_until};
 
 use crate::acks::AckTimes;
+use crate::progress::Progress;
 use crate::snapshot::{self, Snapshot, SnapshotData, SnapshotOffer};
-use crate::state_machine::Progress;
 use crate::transport::{Call, CallError, Kind, Lane, Peer, ReplyFuture, StreamOpen, Transport};
 use crate::types::{AppendRequest, AppendResult, LeaderId, RpcError, TypeConfig, Vote};
 use crate::{kinds, message};
@@ -391,7 +391,7 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
         cancel: impl Future<Output = ReplicationClosed> + openraft::OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let transfer = self.transfer(vote, &snapshot.snapshot);
+        let transfer = self.transfer(vote, snapshot.snapshot);
         tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
@@ -415,23 +415,24 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
 
 impl ReplicaClient {
     /// Sends a snapshot. Returns the vote of the follower after it has installed the snapshot.
-    async fn transfer(&self, vote: Vote, data: &SnapshotData) -> Result<Vote, RpcError> {
+    async fn transfer(&self, vote: Vote, data: SnapshotData) -> Result<Vote, RpcError> {
+        let failed = |error: std::io::Error| {
+            tracing::warn!(group = %self.group, peer = %self.peer.node(), %error, "sending a snapshot failed");
+            // After `Unreachable`, openraft waits before it tries again.
+            RpcError::Unreachable(Unreachable::new(&error))
+        };
+        let data = data.take().await.map_err(failed)?;
         let open = StreamOpen {
             kind: kinds::SNAPSHOT,
             group: self.group,
-            header: SnapshotOffer::new(vote, data).encode(),
+            header: SnapshotOffer::new(vote, &data).map_err(failed)?.encode(),
         };
         let stream = self
             .peer
             .open_stream(open)
             .await
             .map_err(|error| rpc_error(&error))?;
-        let sent = snapshot::send(data, stream).await;
-        sent.map_err(|error| {
-            tracing::warn!(group = %self.group, peer = %self.peer.node(), %error, "sending a snapshot failed");
-            // After `Unreachable`, openraft waits before it tries again.
-            RpcError::Unreachable(Unreachable::new(&error))
-        })
+        snapshot::send(&data, stream).await.map_err(failed)
     }
 }
 

@@ -51,19 +51,35 @@ pub(crate) enum SnapshotData {
     Taken(Arc<storage::snapshot::Snapshot>),
     /// A snapshot that was received into the staging area of the store that installs it.
     Received(Arc<SnapshotReceiver>),
+    /// Any snapshot of the store of a split's child, which has none yet. It is [taken](Self::take) when it is to be sent.
+    Deferred(TabletStore),
 }
 
 impl SnapshotData {
-    fn manifest(&self) -> &SnapshotManifest {
+    fn manifest(&self) -> io::Result<&SnapshotManifest> {
         match self {
-            Self::Taken(taken) => taken.manifest(),
-            Self::Received(received) => received.manifest(),
+            Self::Taken(taken) => Ok(taken.manifest()),
+            Self::Received(received) => Ok(received.manifest()),
+            Self::Deferred(_) => Err(io::Error::other("the snapshot is not taken yet")),
         }
+    }
+
+    /// Takes a deferred snapshot. Another one stays as it is.
+    pub(crate) async fn take(self) -> io::Result<Self> {
+        let Self::Deferred(store) = self else {
+            return Ok(self);
+        };
+        let take = move || {
+            store
+                .snapshot()
+                .map_or_else(|| store.checkpoint()?.seal(), Ok)
+        };
+        blocking(take).await.map(Self::Taken)
     }
 
     /// Adds the metadata that openraft needs: the last entry and the membership.
     pub(crate) fn with_meta(self) -> io::Result<Snapshot> {
-        let meta = match &self.manifest().applied {
+        let meta = match &self.manifest()?.applied {
             Some(mark) => message::decode_applied_position(mark.clone())
                 .map_err(|bad| io::Error::new(io::ErrorKind::InvalidData, bad))?,
             None => SnapshotMeta::default(),
@@ -76,7 +92,7 @@ impl SnapshotData {
     pub(crate) async fn verify(self, store: TabletStore) -> io::Result<()> {
         blocking(move || match &self {
             Self::Received(received) => store.verify(received),
-            Self::Taken(_) => Ok(()),
+            Self::Taken(_) | Self::Deferred(_) => Ok(()),
         })
         .await
     }
@@ -87,6 +103,7 @@ impl SnapshotData {
             let receiver = match self {
                 Self::Received(receiver) => receiver,
                 Self::Taken(taken) => Arc::new(copy(&taken, &store)?),
+                Self::Deferred(_) => return Ok(()),
             };
             store.install(&receiver).map(drop)
         })
@@ -199,9 +216,9 @@ pub(crate) struct SnapshotOffer {
 }
 
 impl SnapshotOffer {
-    pub(crate) fn new(vote: Vote, data: &SnapshotData) -> Self {
-        let manifest = data.manifest().clone();
-        Self { vote, manifest }
+    pub(crate) fn new(vote: Vote, data: &SnapshotData) -> io::Result<Self> {
+        let manifest = data.manifest()?.clone();
+        Ok(Self { vote, manifest })
     }
 
     pub(crate) fn encode(&self) -> Bytes {

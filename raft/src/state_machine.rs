@@ -5,6 +5,7 @@
 //! - The applied log id and the membership are in the same commit as the data.
 //! - Nothing is applied while a truncation of the group's log is not synced. So after a crash the state may be ahead of
 //!   the log, but never contradicts it.
+//! - The child of a split is durable before the entry that makes it is committed.
 //! - Events are published after the commit, and before the proposer gets its outcome.
 //! - An entry that cannot be applied stops the group, because replicas must not differ. If a stored value is damaged,
 //!   the host rebuilds the replica ([`Progress::damage`]). Otherwise the node's process ends.
@@ -16,8 +17,8 @@
 //! Commits are not synced: their entries are in the logs of a quorum, and are applied again after a restart.
 
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,25 +27,24 @@ use model::format::Format;
 use model::id::GroupId;
 use model::meta::MetaState;
 use model::shard::ShardHead;
+use model::shard::split::{Child, SplitState};
 use model::state::{Key, StateError, StateRead};
-use model::time::UnixMillis;
 use openraft::OptionalSend;
 use openraft::storage::{ApplyResponder, RaftStateMachine};
-use parking_lot::Mutex;
 use storage::error::TabletError;
 use storage::log::GroupLog;
-use storage::state::{TabletStore, View};
-use tokio::sync::Notify;
-use tokio::sync::futures::Notified;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use storage::state::{TabletStore, Txn, View};
+use tokio_util::sync::DropGuard;
 
 use crate::entries::{Effects, apply_entry};
+use crate::fork::{self, Forks};
 use crate::format::ClusterFormat;
+use crate::log_store::storage_log_id;
+use crate::message;
+use crate::progress::{Progress, Slots};
 use crate::shard::EventSink;
-use crate::snapshot::{Builder, Snapshot, SnapshotData};
-use crate::traced_entries::TracedEntries;
+use crate::snapshot::{Builder, Snapshot, SnapshotData, blocking};
 use crate::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::{message, watch};
 
 /// Maximum number of entries in one commit.
 const BATCH_ENTRIES: usize = 64;
@@ -55,134 +55,6 @@ const DISK_FULL_RETRY: Duration = Duration::from_millis(200);
 
 /// An entry, and the responder to its proposer, if that is on this node.
 type Item = (Entry, Option<ApplyResponder<TypeConfig>>);
-
-/// The progress of a replica's state machine, for other tasks to read.
-#[derive(Debug)]
-pub(crate) struct Progress {
-    applied: Mutex<Option<LogId>>,
-    /// The last entry of the snapshot that was installed last.
-    installed: Mutex<Option<LogId>>,
-    /// The applied index.
-    index: watch::Sender<u64>,
-    /// The highest index that readers may have seen.
-    shown: AtomicU64,
-    /// Time that applying entries has taken, in microseconds.
-    pub(crate) apply_micros: AtomicU64,
-    /// Notified when another node waits to apply what is committed here.
-    asked: Notify,
-    log_time: Mutex<UnixMillis>,
-    meta: watch::Sender<Arc<MetaState>>,
-    /// The damage that was found when an entry was applied. The group has stopped because of it.
-    damage: OnceLock<String>,
-    /// Whether the state machine may commit nothing more.
-    closed: AtomicBool,
-    /// Cancelled when the state machine is dropped.
-    ended: CancellationToken,
-    pub(crate) traced: Arc<TracedEntries>,
-}
-
-impl Progress {
-    /// The last entry of the snapshot that was installed last by this process.
-    #[cfg(any(test, feature = "testing"))]
-    pub(crate) fn installed_snapshot(&self) -> Option<LogId> {
-        *self.installed.lock()
-    }
-
-    /// The progress of a replica that has applied nothing.
-    pub(crate) fn new(group: GroupId) -> Self {
-        Self {
-            traced: Arc::new(TracedEntries::new(group)),
-            applied: Mutex::new(None),
-            installed: Mutex::new(None),
-            index: watch::Sender::new(0),
-            shown: AtomicU64::new(0),
-            apply_micros: AtomicU64::new(0),
-            asked: Notify::new(),
-            log_time: Mutex::new(UnixMillis(0)),
-            meta: watch::Sender::new(Arc::default()),
-            damage: OnceLock::new(),
-            closed: AtomicBool::new(false),
-            ended: CancellationToken::new(),
-        }
-    }
-
-    /// Keeps the state machine from committing anything more. A commit may still be in progress until the state machine
-    /// has [ended](Self::ended).
-    pub(crate) fn close(&self) {
-        self.closed.store(true, Ordering::Release);
-    }
-
-    fn is_closed(&self) -> bool {
-        self.closed.load(Ordering::Acquire)
-    }
-
-    /// Waits until the state machine is dropped. From then on it does not touch its store.
-    pub(crate) async fn ended(&self) {
-        self.ended.cancelled().await;
-    }
-
-    /// The damage in the state, if it keeps entries from being applied.
-    pub(crate) fn damage(&self) -> Option<String> {
-        self.damage.get().cloned()
-    }
-
-    /// The last entry applied.
-    pub(crate) fn applied(&self) -> Option<LogId> {
-        *self.applied.lock()
-    }
-
-    /// Watches the applied index. It is zero before the first entry.
-    pub(crate) fn watch_applied_index(&self) -> watch::Receiver<u64> {
-        self.index.subscribe()
-    }
-
-    /// The applied index, now.
-    pub(crate) fn applied_index(&self) -> u64 {
-        *self.index.borrow()
-    }
-
-    /// Records that readers may see entries up to this index from now on. This is called before the entries are applied
-    /// here, and on a leader also before it tells its followers that they are committed.
-    pub(crate) fn mark_visible(&self, index: u64) {
-        self.shown.fetch_max(index, Ordering::AcqRel);
-    }
-
-    /// The highest index that readers may have seen, on this replica or, if it leads, on any. It may be higher than the
-    /// applied index.
-    pub(crate) fn visible_index(&self) -> u64 {
-        self.shown.load(Ordering::Acquire)
-    }
-
-    /// Records that another node waits to apply what is committed here.
-    pub(crate) fn request_commit_index(&self) {
-        self.asked.notify_waiters();
-    }
-
-    /// Waits for the next call of [`Self::request_commit_index`].
-    pub(crate) fn commit_index_requested(&self) -> Notified<'_> {
-        self.asked.notified()
-    }
-
-    /// The log time of the last entry applied.
-    pub(crate) fn log_time(&self) -> UnixMillis {
-        *self.log_time.lock()
-    }
-
-    /// The meta group's state; empty for a shard.
-    pub(crate) fn meta(&self) -> watch::Receiver<Arc<MetaState>> {
-        self.meta.subscribe()
-    }
-
-    fn set(&self, applied: Option<LogId>, log_time: UnixMillis) {
-        self.mark_visible(applied.map_or(0, |id| id.index));
-        *self.applied.lock() = applied;
-        {
-            let mut time = self.log_time.lock();
-            *time = log_time.max(*time);
-        }
-        self.index.send_replace(applied.map_or(0, |id| id.index));
-    }
-}
 
 /// What a state machine is made of.
 pub(crate) struct Parts {
@@ -196,6 +68,8 @@ pub(crate) struct Parts {
     pub(crate) events: Arc<dyn EventSink>,
     /// Receives the meta group's format, which is the cluster's.
     pub(crate) format: Arc<ClusterFormat>,
+    /// Receives the children of splits.
+    pub(crate) forks: Arc<Forks>,
 }
 
 /// The state machine of one replica.
@@ -241,7 +115,11 @@ impl StateMachine {
         };
         let view = SharedView(tablet.view());
         let log_time = match self.parts.group {
-            GroupId::Shard(..) | GroupId::Records(_) => ShardHead::load(&view)?.log_time,
+            GroupId::Shard(..) | GroupId::Records(_) => {
+                let head = ShardHead::load(&view)?;
+                self.progress.set_slots(Slots::Known(head.split.slots));
+                head.log_time
+            }
             GroupId::Meta => {
                 let state = MetaState::load(&view)?;
                 let log_time = state.log_time;
@@ -279,7 +157,7 @@ impl StateMachine {
         Ok(())
     }
 
-    async fn apply_batch(&mut self, batch: Vec<Item>) -> io::Result<()> {
+    async fn apply_batch(&mut self, mut batch: Vec<Item>) -> io::Result<()> {
         self.parts.log.wait_truncated().await?;
         self.check_open()?;
         let began = tokio::time::Instant::now();
@@ -289,13 +167,19 @@ impl StateMachine {
             ..Effects::default()
         };
         let mut txn = tablet.begin();
-        let mut spans = Vec::new();
-        for (entry, _) in &batch {
+        let (mut spans, mut children) = (Vec::new(), Vec::new());
+        // A shared borrow of the responders could not be held while a fork is awaited.
+        for (entry, _) in &mut batch {
             self.progress
                 .traced
                 .begin("apply", &entry.log_id, &mut spans);
             apply_entry(&mut txn, entry, &mut effects)
                 .map_err(|error| self.record_failure(&error.into()))?;
+            if let Some(child) = effects.child.take() {
+                let membership = effects.membership.as_ref().unwrap_or(&self.membership);
+                children.push(self.fork(&txn, child, membership).await?);
+                self.progress.set_slots(Slots::Changing);
+            }
         }
         self.progress
             .mark_visible(effects.applied.map_or(0, |id| id.index));
@@ -340,6 +224,13 @@ impl StateMachine {
                 .events
                 .ledgers_changed(self.parts.group, &effects.active_tenants);
         }
+        if !children.is_empty() {
+            let split = SplitState::load(&tablet.view())
+                .map_err(|error| self.record_failure(&error.into()))?;
+            self.progress.set_slots(Slots::Known(split.slots));
+            self.parts.events.snapshot_installed(self.parts.group);
+            self.parts.forks.add(self.parts.group, children);
+        }
         for ((_, responder), reply) in batch.into_iter().zip(effects.replies) {
             if let Some(responder) = responder {
                 responder.send(reply);
@@ -348,7 +239,38 @@ impl StateMachine {
         Ok(())
     }
 
-    /// If a snapshot was not installed because of damage, records that, so that the host rebuilds the replica.
+    /// Makes the state of a split's child from this one with the changes of `txn`, unless this node has one.
+    async fn fork(
+        &self,
+        txn: &Txn,
+        child: Child,
+        membership: &StoredMembership,
+    ) -> io::Result<GroupId> {
+        let region = self
+            .parts
+            .group
+            .region()
+            .ok_or_else(|| io::Error::other("only a shard can be split"))?;
+        let group = GroupId::Shard(region, child.shard);
+        let first_state = Arc::new(fork::first_state(group, txn, child, membership));
+        loop {
+            let (store, first_state) = (self.parts.store.clone(), Arc::clone(&first_state));
+            match blocking(move || store.fork(&first_state)).await {
+                Ok(is_new) => {
+                    tracing::info!(group = %self.parts.group, child = %group, is_new, "the shard is divided");
+                    return Ok(group);
+                }
+                Err(error) if storage::disk::is_full(&error) && !self.parts.log.is_closed() => {
+                    tracing::warn!(group = %self.parts.group, "disk full: the split waits");
+                    tokio::time::sleep(DISK_FULL_RETRY).await;
+                    self.check_open()?;
+                }
+                Err(error) => return Err(self.record_install_damage(error)),
+            }
+        }
+    }
+
+    /// If a snapshot was not installed or a child not made because of damage, records that, so that the host rebuilds the replica.
     fn record_install_damage(&self, error: io::Error) -> io::Error {
         let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
         if cause.is_some_and(TabletError::is_damage) {
@@ -448,6 +370,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 index(self.applied)
             )));
         }
+        self.progress.set_slots(Slots::Changing);
         while let Err(error) = data.clone().install(self.parts.store.clone()).await {
             if !storage::disk::is_full(&error) || self.parts.log.is_closed() {
                 return Err(self.record_install_damage(error));
@@ -475,11 +398,19 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     /// with an older snapshot would send it to a new replica for ever, because the entries between the snapshot and the
     /// log no longer exist.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        let purged = self.parts.log.state().purged;
         let Some(taken) = self.parts.store.snapshot() else {
-            return Ok(None);
+            // Otherwise a child would serve nothing until openraft has had all its files hashed.
+            let is_child = purged == Some(storage_log_id(&fork::BIRTH));
+            return Ok(is_child.then(|| Snapshot {
+                meta: SnapshotMeta {
+                    last_log_id: Some(fork::BIRTH),
+                    ..SnapshotMeta::default()
+                },
+                snapshot: SnapshotData::Deferred(self.parts.store.clone()),
+            }));
         };
         let snapshot = SnapshotData::Taken(taken).with_meta()?;
-        let purged = self.parts.log.state().purged;
         let reaches = snapshot.meta.last_log_id.map(|id| id.index) >= purged.map(|id| id.index);
         Ok(reaches.then_some(snapshot))
     }

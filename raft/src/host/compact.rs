@@ -117,7 +117,7 @@ impl Compactor {
     }
 
     /// Returns the state's size in bytes before and after, or the reason why the replica was skipped.
-    async fn compact_replica(&self, store: TabletStore) -> Result<(u64, u64), String> {
+    pub(super) async fn compact_replica(&self, store: TabletStore) -> Result<(u64, u64), String> {
         let (stop, folder) = (self.lifecycle.stop.clone(), self.disks.folder.clone());
         let work = blocking(move || {
             let bytes = || store.current().stats().disk_bytes;

@@ -48,10 +48,7 @@ impl Founders {
     pub(super) fn regions(&self) -> Vec<FirstNodes> {
         let own = FirstNodes {
             region: self.node.region,
-            record: RegionRecord {
-                name: self.region_name.clone(),
-                shards: self.cluster.shards,
-            },
+            record: RegionRecord::new(self.region_name.clone(), self.cluster.shards),
             nodes: self.cluster.seed.clone(),
         };
         let mut regions = self.cluster.other_regions.clone();

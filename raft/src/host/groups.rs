@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::id::{GroupId, ShardId};
-use model::meta::NodePhase;
+use model::meta::{MetaState, NodePhase};
 use model::state::StateError;
 use storage::log::GroupLog;
 use storage::state::TabletStore;
@@ -21,16 +21,18 @@ use super::replicas::{OpenReplica, OpenReplicaKind, Replicas};
 use super::service_slot::ServiceSlot;
 use crate::copy_pace::CopyPace;
 use crate::error::StartError;
+use crate::fork::Forks;
 use crate::group::{MetaReplica, ShardReplica};
 use crate::handle::Raft;
 use crate::lease::VoteGate;
 use crate::log_store::LogStore;
 use crate::network::Network;
+use crate::progress::Progress;
 use crate::proposer::Proposer;
 use crate::replica::{self, Replica};
 use crate::replica_server::ReplicaServer;
 use crate::shard::EventSink as _;
-use crate::state_machine::{self, Progress, StateMachine};
+use crate::state_machine::{self, StateMachine};
 use crate::{message, timing};
 
 /// How long openraft may take to stop a group.
@@ -53,6 +55,7 @@ pub(super) struct Groups {
     replicas: Arc<Replicas>,
     departures: Arc<Departures>,
     copy_pace: Arc<CopyPace>,
+    pub(super) forks: Arc<Forks>,
 }
 
 impl Groups {
@@ -67,6 +70,7 @@ impl Groups {
             replicas: Arc::clone(&core.replicas),
             departures: Arc::clone(departures),
             copy_pace: Arc::new(CopyPace::new(core.node.tuning.copy_rate)),
+            forks: Arc::default(),
         })
     }
 
@@ -81,7 +85,7 @@ impl Groups {
                 .filter(|(_, nodes)| nodes.contains(&self.node.me));
             groups.extend(
                 mine.map(|(group, _)| *group)
-                    .filter(|group| *group != GroupId::Meta),
+                    .filter(|group| *group != GroupId::Meta && !self.is_unborn(&map, *group)),
             );
         } else if self.node.is_new
             && self
@@ -124,13 +128,48 @@ impl Groups {
             .nodes
             .get(&self.node.me)
             .is_some_and(|me| me.phase != NodePhase::Leaving);
-        let log = self.disks.log.lock();
         known
             && active
             && map.regions_of(group).contains(&self.node.region)
-            && log
-                .as_ref()
-                .is_some_and(|log| is_unused(&log.group(group.to_raw())))
+            && self
+                .disks
+                .group_log(group)
+                .is_some_and(|log| is_unused(&log))
+            && !self.awaits_fork(&map, group)
+    }
+
+    /// Whether a group comes from a split, and this node has no state of it. It gets an empty replica only when another
+    /// one calls, so the group never has empty replicas alone.
+    fn is_unborn(&self, map: &MetaState, group: GroupId) -> bool {
+        let is_stored = || {
+            let stored = self.disks.state.groups(&self.disks.folder);
+            stored.is_ok_and(|stored| stored.contains(&group.to_raw()))
+        };
+        map.origin_of(group).is_some()
+            && self.replicas.open_replica(group).is_none()
+            && !is_stored()
+    }
+
+    /// Whether this node's replica of a group's parent may still make the group's state, which saves a snapshot.
+    fn awaits_fork(&self, map: &MetaState, group: GroupId) -> bool {
+        let Some((parent, split)) = map.origin_of(group) else {
+            return false;
+        };
+        self.replicas.open_replica(parent).map_or_else(
+            || {
+                self.disks
+                    .group_log(parent)
+                    .is_some_and(|log| !is_unused(&log))
+            },
+            |opened| {
+                opened
+                    .replica
+                    .parts
+                    .progress
+                    .slots()
+                    .is_none_or(|slots| slots.overlaps(split.given))
+            },
+        )
     }
 
     /// Creates a replica from its state and its log, and starts it. `watch` starts the task that follows its role.
@@ -177,10 +216,11 @@ impl Groups {
             log: log.clone(),
             events: Arc::<ServiceSlot>::clone(&self.service),
             format: Arc::clone(&self.node.format),
+            forks: Arc::clone(&self.forks),
         })
         .map_err(|error| match error {
             StateError::Damaged(what) => damaged(what),
-            StateError::Io(_) => OpenFailure::Failed(StartError::State {
+            StateError::Io(_) | StateError::OtherShard => OpenFailure::Failed(StartError::State {
                 group,
                 source: Box::new(error),
             }),

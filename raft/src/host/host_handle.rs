@@ -10,7 +10,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use model::format::Format;
 use model::id::{GroupId, NodeId, RegionId};
-use model::meta::{MetaCommand, MetaOutcome};
+use model::meta::{MetaCommand, MetaOutcome, RegionRecord};
+use model::placement::ShardTable;
 use model::service::GatewayInfo;
 use model::state::StateRead;
 use spans::{Span, Value};
@@ -131,6 +132,26 @@ impl Topology for WeakHost {
             true => vec![self.region()],
             false => known,
         }
+    }
+
+    fn shard_table(&self, region: RegionId) -> Option<ShardTable> {
+        let map = self.host.upgrade().map(|host| host.cluster.map());
+        let record = map.as_ref().and_then(|map| map.regions.get(&region));
+        if region == self.region {
+            return Some(record.map_or_else(|| ShardTable::new(self.shards), RegionRecord::table));
+        }
+        record
+            .filter(|_| map.as_ref().is_some_and(|map| !map.is_founding(region)))
+            .map(RegionRecord::table)
+    }
+
+    fn has_split_remains(&self, shards: u16) -> bool {
+        let host = self.host.upgrade();
+        let table = self
+            .shard_table(self.region)
+            .filter(|table| table.shards() >= shards);
+        host.zip(table)
+            .is_none_or(|(host, table)| host.purger.has_split_remains(&table))
     }
 
     fn has_other_regions(&self) -> bool {

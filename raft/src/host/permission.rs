@@ -84,6 +84,7 @@ pub(super) fn edge_may_propose(edge: NodeId, command: &MetaCommand) -> bool {
         | MetaCommand::AddOutages(..)
         | MetaCommand::Records(_)
         | MetaCommand::SetBackupSchedule(_)
+        | MetaCommand::Split(..)
         | MetaCommand::Phase(_) => false,
     }
 }
@@ -111,10 +112,7 @@ mod tests {
     }
 
     fn record() -> RegionRecord {
-        RegionRecord {
-            name: "one".to_owned(),
-            shards: 1,
-        }
+        RegionRecord::new("one", 1)
     }
 
     fn change_address(node: NodeId) -> MetaCommand {

@@ -19,8 +19,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::id::GroupId;
+use model::id::{GroupId, ShardId};
+use model::placement::ShardTable;
 use model::shard::ShardHead;
+use model::shard::split::SplitState;
 use parking_lot::Mutex;
 use storage::log::LogEngine;
 use tokio::time::Instant;
@@ -102,6 +104,25 @@ impl ErasurePurger {
             return Some(0);
         }
         Some(self.purged_up_to(&opened))
+    }
+
+    /// Whether the files of a shard of this node's region may have keys of sessions that a split has left to another one.
+    pub(super) fn has_split_remains(&self, table: &ShardTable) -> bool {
+        (0..table.shards()).map(ShardId).any(|shard| {
+            let (group, slots) = (
+                GroupId::Shard(self.node.region, shard),
+                table.slots_since_split(shard),
+            );
+            let Some(purged) = slots.and_then(|_| self.purged_erasures(group)) else {
+                return false;
+            };
+            let view = self
+                .replicas
+                .open_replica(group)
+                .and_then(|opened| view_of(&opened.replica).ok());
+            let own = view.and_then(|view| SplitState::load(&view).ok());
+            own.is_none_or(|own| own.slots != slots || own.is_pruning() || purged < own.erasure)
+        })
     }
 
     /// Forgets what was removed of a group's replica, because that is deleted: the next one has other files.

@@ -83,7 +83,9 @@ impl LiveHost {
         }
         let Some(opened) = self.0.core.replicas.open_replica(request.group) else {
             let is_append = matches!(request.kind, kinds::APPEND | kinds::TRACED_APPEND);
-            if is_append && self.0.groups.may_create(request.group) {
+            // A voter of a split's child that has missed the split gets its replica from a candidate, too.
+            let is_child = || self.0.core.cluster.map().origin_of(request.group).is_some();
+            if (is_append || is_child()) && self.0.groups.may_create(request.group) {
                 self.create(request.group);
             }
             return reply.send(Err(RemoteError::code(RemoteError::NO_GROUP)));
@@ -159,6 +161,12 @@ impl LiveHost {
         let parts = Arc::clone(&self.0);
         let tasks = parts.core.lifecycle.tasks.clone();
         tasks.spawn(async move { reply.send(parts.upgrades.answer(from).await) });
+    }
+
+    fn shard_sizes(&self, reply: Reply) {
+        let reports = Arc::clone(&self.0.load_reports);
+        let tasks = &self.0.core.lifecycle.tasks;
+        tasks.spawn(async move { reply.send(Ok(codec::encode(&reports.own_sizes().await))) });
     }
 
     fn release(&self, request: Request, reply: Reply) {
@@ -254,6 +262,7 @@ impl InboundHandler for Router {
             kinds::PROCESS_AGE => host.0.copy_detector.answer_process_age(&request, reply),
             kinds::UPGRADE => host.upgrade(request.from, reply),
             kinds::LOAD => reply.send(Ok(host.0.load_reports.answer())),
+            kinds::SHARD_SIZES => host.shard_sizes(reply),
             kinds::CREDENTIALS => reply.send(Ok(host.0.credentials.report())),
             kinds::RELEASE => host.release(request, reply),
             kinds::SERVICE | kinds::TRACED_SERVICE => host.service(request, reply),

@@ -69,6 +69,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
             log: log.group(group.to_raw()),
             events: Arc::new(Echo::default()),
             format: Arc::clone(&format),
+            forks: Arc::default(),
         })
         .unwrap();
         let store = LogStore::new(

@@ -106,6 +106,7 @@ fn machine(log: GroupLog) -> StateMachine {
         log,
         events: Arc::new(Echo::default()),
         format: Arc::new(ClusterFormat::open(Arc::new(SimDisk::new(2)))),
+        forks: Arc::default(),
     })
     .unwrap()
 }

@@ -18,6 +18,7 @@ mod relays;
 mod replicas;
 mod snapshots;
 mod space;
+mod splits;
 mod upgrade;
 
 use model::id::NodeId;

@@ -16,7 +16,7 @@ use tokio_util::task::TaskTracker;
 use crate::acks::AckTimes;
 use crate::message;
 use crate::network::Network;
-use crate::state_machine::Progress;
+use crate::progress::Progress;
 use crate::testing::shard;
 use crate::transport::testing::{Link, Net};
 use crate::transport::{ByteStream, InboundHandler, Protocol, Refusal, Reply, Request, StreamOpen};

@@ -65,7 +65,7 @@ async fn forward(mut from: ByteStreamReader, mut to: ByteStreamWriter, limit: us
 /// and whether the transfer succeeded.
 async fn transfer(data: &SnapshotData, target: &TabletStore, limit: usize) -> (usize, bool) {
     let vote = Vote::new(3, 1);
-    let offer = SnapshotOffer::decode(SnapshotOffer::new(vote, data).encode()).unwrap();
+    let offer = SnapshotOffer::decode(SnapshotOffer::new(vote, data).unwrap().encode()).unwrap();
     let ((leader, near), (far, mut follower)) = (ByteStream::pair(4), ByteStream::pair(4));
     // Each end is dropped when it is done, so that the other sees it.
     let receive = async {

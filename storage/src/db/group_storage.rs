@@ -24,8 +24,8 @@ use std::time::Duration;
 use parking_lot::RwLock;
 
 use crate::db::options::RocksEngine;
-use crate::db::{fork, quarantine};
 use crate::db::tablet::RocksTablet;
+use crate::db::{fork, quarantine};
 use crate::error::TabletError;
 use crate::snapshot::directory::{Directory, replace_file, sync_path};
 use crate::snapshot::receiver::staged;
@@ -196,7 +196,10 @@ impl GroupStorage for DiskGroupStorage {
 
     fn fork(&self, fork: &Fork) -> Result<bool, TabletError> {
         let groups = self.directory.parent().unwrap_or(&self.directory);
-        let (draft, home) = (self.directory.join(FORK), groups.join(format!("{:08x}", fork.group)));
+        let (draft, home) = (
+            self.directory.join(FORK),
+            groups.join(format!("{:08x}", fork.group)),
+        );
         let make = || {
             let path = draft.join(format!("{TABLET}1"));
             make_dir(&draft)?;

@@ -14,7 +14,10 @@ impl MemoryGroupStorage {
             return Ok(false);
         }
         // What a process writes after its crash is lost.
-        if !groups.get(&self.group.number).is_some_and(|group| Arc::ptr_eq(group, &self.group)) {
+        if !groups
+            .get(&self.group.number)
+            .is_some_and(|group| Arc::ptr_eq(group, &self.group))
+        {
             return Err(TabletError::Removed);
         }
         self.disk.room_for("a fork")?;
@@ -27,8 +30,14 @@ impl MemoryGroupStorage {
                 None => values.remove(key),
             };
         }
-        let contents = Contents { values, applied: Some(fork.applied.clone()) };
-        groups.insert(fork.group, Arc::new(Group::new(fork.group, self.disk.0.common.clone(), contents)));
+        let contents = Contents {
+            values,
+            applied: Some(fork.applied.clone()),
+        };
+        groups.insert(
+            fork.group,
+            Arc::new(Group::new(fork.group, self.disk.0.common.clone(), contents)),
+        );
         Ok(true)
     }
 }

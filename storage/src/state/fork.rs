@@ -21,10 +21,21 @@ impl Fork {
     /// The state that `txn` would commit, with only the kinds of keys that `keeps_kind` accepts, and with `rows`. It belongs
     /// to `group`, and has the applied position `applied`.
     #[must_use]
-    pub fn new(group: u32, txn: &Txn, keeps_kind: fn(&Key) -> bool, rows: Vec<(Key, Bytes)>, applied: Bytes) -> Self {
+    pub fn new(
+        group: u32,
+        txn: &Txn,
+        keeps_kind: fn(&Key) -> bool,
+        rows: Vec<(Key, Bytes)>,
+        applied: Bytes,
+    ) -> Self {
         let kept = txn.changes().filter(|(key, _)| keeps_kind(key));
         let mut changes: BTreeMap<_, _> = kept.map(|(key, value)| (*key, value.cloned())).collect();
         changes.extend(rows.into_iter().map(|(key, value)| (key, Some(value))));
-        Self { group, keeps_kind, changes, applied }
+        Self {
+            group,
+            keeps_kind,
+            changes,
+            applied,
+        }
     }
 }

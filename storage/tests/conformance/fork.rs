@@ -27,7 +27,15 @@ fn fork(parent: &TabletStore) -> bool {
     txn.put(chunk(29), value(29, 3000));
     txn.put(Key::Ledger(TenantId(1), 2), MARK);
     let keeps = |key: &Key| matches!(key, Key::Chunk(_));
-    parent.fork(&Fork::new(CHILD, &txn, keeps, vec![(Key::Head, MARK)], MARK)).unwrap()
+    parent
+        .fork(&Fork::new(
+            CHILD,
+            &txn,
+            keeps,
+            vec![(Key::Head, MARK)],
+            MARK,
+        ))
+        .unwrap()
 }
 
 fn a_fork_has_the_kept_kinds_with_the_pending_changes_and_survives_a_crash(fixture: &Fixture) {
@@ -38,10 +46,17 @@ fn a_fork_has_the_kept_kinds_with_the_pending_changes_and_survives_a_crash(fixtu
     commit(&parent.current(), 0..40, 10);
     fixture.crash();
 
-    let child = fixture.engine.open(&fixture.path(), CHILD).unwrap().current();
+    let child = fixture
+        .engine
+        .open(&fixture.path(), CHILD)
+        .unwrap()
+        .current();
     assert_holds(&*child.view(), 30, 3000);
     assert_eq!(child.view().scan(&LEDGER, 10).unwrap(), []);
-    assert_eq!((child.view().get(&Key::Head).unwrap(), child.applied()), (Some(MARK), Some(MARK)));
+    assert_eq!(
+        (child.view().get(&Key::Head).unwrap(), child.applied()),
+        (Some(MARK), Some(MARK))
+    );
     assert_eq!(storage::state::verify(&*child).unwrap().damaged, 0);
 }
 

@@ -80,7 +80,7 @@ fn a_node_is_alone_only_if_others_of_its_region_can_decide_without_it() {
         }
         for region in regions {
             let (name, shards) = (String::new(), 1);
-            map.regions.insert(region, RegionRecord { name, shards });
+            map.regions.insert(region, RegionRecord::new(name, shards));
         }
         is_alone_in(&map, regions[0], NodeId(1), |node| {
             reaches.contains(&node.0)

@@ -14,6 +14,7 @@
 //! sides serve clients and write different histories.
 
 mod replica;
+mod splits;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,7 +24,6 @@ use std::sync::Arc;
 use model::format::Format;
 use model::id::{GroupId, NodeId, SessionId};
 use model::meta::{MetaCommand, MetaEntry, MetaState, NodeRole};
-use model::placement;
 use model::time::UnixMillis;
 use storage::db::StateConfig;
 use storage::log::{LogConfig, LogEngine, OpenError};
@@ -266,19 +266,30 @@ fn survey(
     check_others(own, others)?;
     let (me, engines) = (own.map.node, &own.engines);
     let mut meta_found = newest(own, others, GroupId::Meta)?;
+    let mut cluster = examine_meta(&mut meta_found, &[])?;
+    check_recoverable(&cluster.meta, me)?;
+    let examine_all = |meta: &MetaState| {
+        let groups = meta
+            .replicas
+            .keys()
+            .filter(|group| **group != GroupId::Meta);
+        groups
+            .map(|group| newest(own, others, *group))
+            .collect::<Result<Vec<_>, _>>()
+    };
+    let mut all = examine_all(&cluster.meta)?;
+    let missed = splits::missed_by_meta(&cluster.meta, &all);
+    if !missed.is_empty() {
+        cluster = examine_meta(&mut meta_found, &missed)?;
+        all = examine_all(&cluster.meta)?;
+    }
     let replica::Cluster {
         meta,
         format,
         ledgers,
-    } = examine_meta(&mut meta_found)?;
-    check_recoverable(&meta, me)?;
-    let groups = meta
-        .replicas
-        .keys()
-        .filter(|group| **group != GroupId::Meta);
-    let all = groups
-        .map(|group| newest(own, others, *group))
-        .collect::<Result<Vec<_>, _>>()?;
+    } = cluster;
+    splits::check_slots(&meta, &all)?;
+    let unborn = splits::take_unborn(&meta, &mut all);
     let replicas: Vec<_> = [&meta_found]
         .into_iter()
         .chain(&all)
@@ -291,10 +302,11 @@ fn survey(
             .map(|replica| replica.group)
     };
     let ids = |group: GroupId| {
-        Some((
-            group,
-            placement::id_range(group, meta.regions.get(&group.region()?)?.shards)?,
-        ))
+        let GroupId::Shard(region, shard) = group else {
+            return None;
+        };
+        let slots = meta.regions.get(&region)?.table().slots(shard);
+        (slots.width() > 0).then(|| (group, slots.ids(region)))
     };
     let given_up = meta.nodes.iter().filter(|(node, _)| **node != me);
     let report = RecoveryReport {
@@ -312,12 +324,18 @@ fn survey(
     };
     if accept_loss {
         for found in all.into_iter().filter(|found| !found.is_alone(me)) {
-            found.bring_to(own)?.make_alone(me, None)?;
+            let found = splits::seed_if_missing(&meta, found.bring_to(own)?)?;
+            if let Some((_, child)) = unborn.filter(|(parent, _)| *parent == found.group)
+                && splits::fork(&found, child)?
+            {
+                examine(own, child)?.make_alone(me, None)?;
+            }
+            found.make_alone(me, None)?;
         }
         if !meta_found.is_alone(me) || !report.others.is_empty() {
             meta_found
                 .bring_to(own)?
-                .make_alone(me, Some(remove_others(&meta, me)))?;
+                .make_alone(me, Some(remove_others(&meta, me, missed)))?;
         }
         let meta = without_others(meta, me);
         node_files::write_map(&*engines.own, &ClusterMap { node: me, meta }, format)?;
@@ -330,7 +348,7 @@ fn survey(
 }
 
 /// The entry of the meta group that removes all other nodes.
-fn remove_others(meta: &MetaState, me: NodeId) -> EncodedEntry {
+fn remove_others(meta: &MetaState, me: NodeId, first: Vec<MetaCommand>) -> EncodedEntry {
     let place = meta.replicas.keys().map(|group| MetaCommand::SetReplicas {
         group: *group,
         replicas: vec![me],
@@ -344,7 +362,7 @@ fn remove_others(meta: &MetaState, me: NodeId) -> EncodedEntry {
         // If the group's format is newer, that one applies.
         apply_version: Format::OLDEST.apply_version(),
         log_time: meta.log_time,
-        commands: place.chain(remove).collect(),
+        commands: first.into_iter().chain(place).chain(remove).collect(),
     };
     GroupEntry::Meta(entry).encode()
 }

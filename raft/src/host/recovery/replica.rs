@@ -8,9 +8,10 @@ use std::time::Duration;
 use model::format::Format;
 use model::id::{GroupId, NodeId};
 use model::meta::records::RecordPlace;
-use model::meta::{MetaState, tenants};
-use model::placement;
-use model::shard::ShardHead;
+use model::meta::{self, MetaCommand, MetaEntry, MetaState, RegionRecord, tenants};
+use model::placement::{self, SlotRange};
+use model::shard::split::SplitStep;
+use model::shard::{Command, ShardHead};
 use model::state::StateError;
 use model::time::UnixMillis;
 use storage::error::TabletError;
@@ -28,9 +29,11 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What the disk has of one group.
 pub(super) struct Found<'a> {
-    survivor: &'a Survivor,
-    group: GroupId,
-    log: GroupLog,
+    pub(super) survivor: &'a Survivor,
+    pub(super) group: GroupId,
+    pub(super) log: GroupLog,
+    /// A shard's slots since a split, once its whole log is applied.
+    pub(super) slots: Option<SlotRange>,
     /// The last entry, in the log or applied.
     pub(super) last: Option<LogId>,
     committed: u64,
@@ -184,7 +187,10 @@ pub(super) struct Cluster {
     pub(super) ledgers: Vec<(String, GroupId)>,
 }
 
-pub(super) fn examine_meta(found: &mut Found<'_>) -> Result<Cluster, RecoveryError> {
+pub(super) fn examine_meta(
+    found: &mut Found<'_>,
+    more: &[MetaCommand],
+) -> Result<Cluster, RecoveryError> {
     let (group, engines) = (GroupId::Meta, &found.survivor.engines);
     if found.is_missing() {
         return Ok(Cluster::default());
@@ -203,6 +209,15 @@ pub(super) fn examine_meta(found: &mut Found<'_>) -> Result<Cluster, RecoveryErr
     each_entry(&found.log, group, next(applied), |entry| {
         apply_entry(&mut state, entry, &mut effects).map_err(damaged)
     })?;
+    if !more.is_empty() {
+        let (apply_version, commands) = (effects.format.apply_version(), more.to_vec());
+        let entry = MetaEntry {
+            apply_version,
+            log_time: UnixMillis(0),
+            commands,
+        };
+        meta::apply(&mut state, &entry).map_err(damaged)?;
+    }
     let meta = MetaState::load(&state).map_err(damaged)?;
     found.last_written = meta.log_time;
     let mut ledgers = Vec::new();
@@ -211,7 +226,7 @@ pub(super) fn examine_meta(found: &mut Found<'_>) -> Result<Cluster, RecoveryErr
         let shard = placement::ledger_group(
             tenant.id,
             region,
-            meta.regions.get(&region).map_or(1, |record| record.shards),
+            meta.regions.get(&region).map_or(1, RegionRecord::founded),
         );
         let place = RecordPlace::load(&state, tenant.id).map_err(damaged)?;
         ledgers.push((tenant.name, place.map_or(shard, |place| place.group)));
@@ -231,15 +246,21 @@ pub(super) fn examine(survivor: &Survivor, group: GroupId) -> Result<Found<'_>, 
         survivor,
         group,
         log,
+        slots: None,
         last: state.last,
         committed: 0,
         membership: Membership::default(),
         last_written: UnixMillis(0),
     };
-    if found.is_missing() {
+    let damaged = |error: StateError| of_state(group, &error);
+    // The child of a split has a state before it has a log.
+    let stored = engines
+        .state
+        .groups(&engines.groups)
+        .map_err(|error| damaged(error.into()))?;
+    if found.is_missing() && !stored.contains(&group.to_raw()) {
         return Ok(found);
     }
-    let damaged = |error: StateError| of_state(group, &error);
     let store = engines.state.open(&engines.groups, group.to_raw());
     let store = store.map_err(|error| damaged(error.into()))?;
     let tablet = store.current();
@@ -256,7 +277,7 @@ pub(super) fn examine(survivor: &Survivor, group: GroupId) -> Result<Found<'_>, 
     found.membership = membership;
     if group != GroupId::Meta {
         let head = ShardHead::load(&tablet.view()).map_err(damaged)?;
-        found.last_written = head.log_time;
+        (found.last_written, found.slots) = (head.log_time, head.split.slots);
     }
     let mut last_written = found.last_written;
     each_entry(&found.log, group, next(applied), |entry| {
@@ -265,6 +286,13 @@ pub(super) fn examine(survivor: &Survivor, group: GroupId) -> Result<Found<'_>, 
             Payload::Normal(EncodedEntry(bytes)) => {
                 if let Ok(GroupEntry::Shard(entry)) = model::codec::decode(bytes) {
                     last_written = last_written.max(entry.log_time);
+                    for command in entry.commands {
+                        if let Command::Split(SplitStep::Divide(split)) = command
+                            && found.slots.is_none_or(|slots| slots == split.whole())
+                        {
+                            found.slots = Some(split.kept);
+                        }
+                    }
                 }
             }
             Payload::Blank => {}
@@ -276,7 +304,7 @@ pub(super) fn examine(survivor: &Survivor, group: GroupId) -> Result<Found<'_>, 
 }
 
 /// The last entry that a group's state has applied, and the membership at that entry.
-fn applied(
+pub(super) fn applied(
     group: GroupId,
     mark: Option<bytes::Bytes>,
 ) -> Result<(Option<LogId>, Membership), RecoveryError> {
@@ -294,12 +322,12 @@ fn applied(
     ))
 }
 
-fn next(last: Option<LogId>) -> u64 {
+pub(super) fn next(last: Option<LogId>) -> u64 {
     last.map_or(0, |last| last.index + 1)
 }
 
 /// Reads the log from an index to its end.
-fn each_entry(
+pub(super) fn each_entry(
     log: &GroupLog,
     group: GroupId,
     mut from: u64,
@@ -321,7 +349,7 @@ fn each_entry(
     Ok(())
 }
 
-fn of_state(group: GroupId, error: &StateError) -> RecoveryError {
+pub(super) fn of_state(group: GroupId, error: &StateError) -> RecoveryError {
     let what = error.to_string();
     RecoveryError::Damaged { group, what }
 }

@@ -291,7 +291,10 @@ impl MetaState {
             (place.moves, vec![place.group])
         } else {
             let region = residency.ledger_region;
-            let shards = self.regions.get(&region).map_or(0, super::RegionRecord::founded);
+            let shards = self
+                .regions
+                .get(&region)
+                .map_or(0, super::RegionRecord::founded);
             (0, placement::all_groups(region, shards).collect())
         };
         if from != [to] && RecordMove::load(state, tenant)?.is_none() {

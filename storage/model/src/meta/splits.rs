@@ -54,7 +54,11 @@ impl RegionRecord {
     #[must_use]
     pub fn new(name: impl Into<String>, shards: u16) -> Self {
         let (name, splits) = (name.into(), Added::default());
-        Self { name, splits, shards }
+        Self {
+            name,
+            splits,
+            shards,
+        }
     }
 
     /// The number of shards with which it was founded.
@@ -88,14 +92,31 @@ impl MetaState {
         under_way.filter(|it| it.split.parent == shard || it.split.child == shard)
     }
 
+    /// The parent of a group and the split that has made it, unless its region was founded with it.
+    #[must_use]
+    pub fn origin_of(&self, group: GroupId) -> Option<(GroupId, Split)> {
+        let GroupId::Shard(region, shard) = group else {
+            return None;
+        };
+        let split = self.regions.get(&region)?.table().origin(shard)?;
+        Some((GroupId::Shard(region, split.parent), split))
+    }
+
     /// Why no split may begin now, as far as the meta group knows.
     ///
     /// # Errors
     /// When the state cannot be read.
-    pub fn split_obstacle(&self, state: &impl StateRead) -> Result<Option<&'static str>, StateError> {
+    pub fn split_obstacle(
+        &self,
+        state: &impl StateRead,
+    ) -> Result<Option<&'static str>, StateError> {
         Ok(if !self.has_all_regions() {
             Some("a region is lost")
-        } else if self.regions.keys().any(|region| self.phase(*region).is_some()) {
+        } else if self
+            .regions
+            .keys()
+            .any(|region| self.phase(*region).is_some())
+        {
             Some("a region joins or leaves the cluster")
         } else if !RecordMove::page(state, TenantId(0), 1)?.is_empty() {
             Some("tenants' own records are moving")
@@ -130,16 +151,28 @@ impl MetaState {
                 if let Some(obstacle) = obstacle {
                     return Ok(Err(obstacle));
                 }
-                *under_way = Some(SplitProgress { split, is_published: false, pruned: None });
+                *under_way = Some(SplitProgress {
+                    split,
+                    is_published: false,
+                    pruned: None,
+                });
             }
-            (SplitCommand::Publish(split), Some(progress)) if progress.split == split && !progress.is_published => {
+            (SplitCommand::Publish(split), Some(progress))
+                if progress.split == split && !progress.is_published =>
+            {
                 progress.is_published = true;
                 splits.published = Arc::clone(table.after(split).splits());
                 record.shards = record.shards.saturating_add(1);
                 self.place_child(state, region, split)?;
             }
-            (SplitCommand::Pruned(split, half), Some(progress)) if progress.split == split && progress.is_published => {
-                if progress.pruned.replace(half).is_some_and(|first| first != half) {
+            (SplitCommand::Pruned(split, half), Some(progress))
+                if progress.split == split && progress.is_published =>
+            {
+                if progress
+                    .pruned
+                    .replace(half)
+                    .is_some_and(|first| first != half)
+                {
                     splits.under_way = None;
                 }
             }
@@ -149,8 +182,16 @@ impl MetaState {
     }
 
     /// Gives the child its parent's replicas and target.
-    fn place_child(&mut self, state: &mut impl StateWrite, region: RegionId, split: Split) -> Result<(), StateError> {
-        let (parent, child) = (GroupId::Shard(region, split.parent), GroupId::Shard(region, split.child));
+    fn place_child(
+        &mut self,
+        state: &mut impl StateWrite,
+        region: RegionId,
+        split: Split,
+    ) -> Result<(), StateError> {
+        let (parent, child) = (
+            GroupId::Shard(region, split.parent),
+            GroupId::Shard(region, split.child),
+        );
         let replicas = self.replicas.get(&parent).cloned().unwrap_or_default();
         self.replicas.insert(child, replicas);
         if let Some(target) = GroupTarget::load(state, parent)? {
@@ -175,25 +216,41 @@ mod tests {
     }
 
     fn record(state: &MemoryState) -> RegionRecord {
-        MetaState::load(state).unwrap().regions.remove(&REGION).unwrap()
+        MetaState::load(state)
+            .unwrap()
+            .regions
+            .remove(&REGION)
+            .unwrap()
     }
 
     #[test]
     fn a_split_adds_one_shard_however_often_its_steps_come() {
         let mut state = cluster();
         let split = record(&state).table().halve(ShardId(0)).unwrap();
-        let steps = [SplitCommand::Publish(split), SplitCommand::Pruned(split, split.child)];
+        let steps = [
+            SplitCommand::Publish(split),
+            SplitCommand::Pruned(split, split.child),
+        ];
         assert!(is_done(&mut state, SplitCommand::Begin(split)));
         for command in [steps, steps].concat() {
             assert!(is_done(&mut state, command));
         }
         let next = record(&state).table().halve(split.child).unwrap();
-        assert!(!is_done(&mut state, SplitCommand::Begin(next)), "the parent has not pruned");
-        assert!(is_done(&mut state, SplitCommand::Pruned(split, split.parent)));
+        assert!(
+            !is_done(&mut state, SplitCommand::Begin(next)),
+            "the parent has not pruned"
+        );
+        assert!(is_done(
+            &mut state,
+            SplitCommand::Pruned(split, split.parent)
+        ));
         assert!(!is_done(&mut state, SplitCommand::Begin(split)));
         assert!(is_done(&mut state, SplitCommand::Publish(split)));
         let (record, map) = (record(&state), MetaState::load(&state).unwrap());
-        assert_eq!((record.shards, record.founded(), record.splits.under_way), (2, 1, None));
+        assert_eq!(
+            (record.shards, record.founded(), record.splits.under_way),
+            (2, 1, None)
+        );
         let replicas = |shard| map.replicas.get(&GroupId::Shard(REGION, shard)).unwrap();
         assert_eq!(replicas(split.child), replicas(split.parent));
     }
@@ -204,12 +261,31 @@ mod tests {
             let mut state = cluster();
             let split = record(&state).table().halve(ShardId(0)).unwrap();
             assert!(!has_begun || is_done(&mut state, SplitCommand::Begin(split)));
-            let (region, nodes) = (RegionId::new(2).unwrap(), vec![(crate::id::NodeId(9), Default::default())]);
-            let add = MetaCommand::AddRegion { region, record: RegionRecord::new("two", 1), nodes };
-            for command in [add, MetaCommand::Region(RegionCommand::DeclareLost { region, renewals: None })] {
-                assert_eq!(apply(&mut state, Format::NEWEST, command), MetaOutcome::Done);
+            let (region, nodes) = (
+                RegionId::new(2).unwrap(),
+                vec![(crate::id::NodeId(9), Default::default())],
+            );
+            let add = MetaCommand::AddRegion {
+                region,
+                record: RegionRecord::new("two", 1),
+                nodes,
+            };
+            for command in [
+                add,
+                MetaCommand::Region(RegionCommand::DeclareLost {
+                    region,
+                    renewals: None,
+                }),
+            ] {
+                assert_eq!(
+                    apply(&mut state, Format::NEWEST, command),
+                    MetaOutcome::Done
+                );
             }
-            let obstacle = MetaState::load(&state).unwrap().split_obstacle(&state).unwrap();
+            let obstacle = MetaState::load(&state)
+                .unwrap()
+                .split_obstacle(&state)
+                .unwrap();
             assert_eq!(obstacle, Some("a region is lost"));
             assert_eq!(is_done(&mut state, SplitCommand::Begin(split)), has_begun);
             assert!(is_done(&mut state, SplitCommand::Publish(split)));
@@ -219,6 +295,9 @@ mod tests {
 
     #[test]
     fn a_region_without_splits_has_the_released_bytes() {
-        assert_eq!(codec::encode(&RegionRecord::new("eu", 6)), codec::encode(&("eu", 6_u16)));
+        assert_eq!(
+            codec::encode(&RegionRecord::new("eu", 6)),
+            codec::encode(&("eu", 6_u16))
+        );
     }
 }

@@ -179,7 +179,9 @@ impl ShardTable {
     pub fn history(&self, shard: ShardId) -> Vec<Split> {
         let slots = self.slots(shard);
         let splits = self.splits.iter().copied();
-        splits.filter(|split| split.whole().overlaps(slots)).collect()
+        splits
+            .filter(|split| split.whole().overlaps(slots))
+            .collect()
     }
 
     /// The split of a shard in the middle, as the next one. `None` if it has one slot, or the region has [`MAX_SHARDS`].
@@ -190,8 +192,14 @@ impl ShardTable {
         (slots.width() > 1 && self.shards() < MAX_SHARDS).then(|| Split {
             parent,
             child: ShardId(self.shards()),
-            kept: SlotRange { end: middle, ..slots },
-            given: SlotRange { first: middle, ..slots },
+            kept: SlotRange {
+                end: middle,
+                ..slots
+            },
+            given: SlotRange {
+                first: middle,
+                ..slots
+            },
         })
     }
 }
@@ -262,7 +270,11 @@ mod tests {
     #[test]
     fn a_region_has_256_shards_at_most() {
         let mut table = ShardTable::new(3);
-        let widest = |table: &ShardTable| (0..table.shards()).map(ShardId).max_by_key(|shard| table.slots(*shard).width());
+        let widest = |table: &ShardTable| {
+            (0..table.shards())
+                .map(ShardId)
+                .max_by_key(|shard| table.slots(*shard).width())
+        };
         while let Some(split) = widest(&table).and_then(|shard| table.halve(shard)) {
             table = table.after(split);
         }

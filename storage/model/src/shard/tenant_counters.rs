@@ -138,7 +138,12 @@ impl TenantCounters {
     pub(super) fn split_off(&mut self, live: u64, bytes: u64) -> Self {
         self.live = self.live.saturating_sub(live);
         self.bytes = self.bytes.saturating_sub(bytes);
-        Self { live, bytes, day: self.day, ..Self::default() }
+        Self {
+            live,
+            bytes,
+            day: self.day,
+            ..Self::default()
+        }
     }
 
     /// Counts a session that moved here or was taken over.

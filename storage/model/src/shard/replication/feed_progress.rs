@@ -62,9 +62,16 @@ pub fn followed_shards(state: &impl StateRead) -> Result<Vec<(GroupId, FeedProgr
 }
 
 /// Gives each child without a progress that of its parent. A child continues its parent's numbers.
-pub(super) fn inherit(state: &mut impl StateWrite, region: RegionId, splits: &[Split]) -> Result<u32, StateError> {
+pub(super) fn inherit(
+    state: &mut impl StateWrite,
+    region: RegionId,
+    splits: &[Split],
+) -> Result<u32, StateError> {
     for split in splits {
-        if state.get(&Key::FeedProgress(region, split.child))?.is_none() {
+        if state
+            .get(&Key::FeedProgress(region, split.child))?
+            .is_none()
+        {
             FeedProgress::load(state, region, split.parent)?.put(state, region, split.child);
         }
     }

@@ -48,7 +48,9 @@ pub(super) use conflict::{
     remove_key_unless_pending,
 };
 pub(super) use failover::{add_lost_branch, has_unmerged_branch, is_any_region_away};
-pub(super) use feed::{append_to_feed, edit_counts, enter_feed, leave_feed, refresh_position, update_counts};
+pub(super) use feed::{
+    append_to_feed, edit_counts, enter_feed, leave_feed, refresh_position, update_counts,
+};
 pub(super) use follow::{keep_as_replica, keep_if_on_lost_branch, remove_replica, replace_by_live};
 
 use bincode::{Decode, Encode};
@@ -133,7 +135,9 @@ impl ReplicationStep {
             Self::RoundCleared(shard, round) => {
                 feed_progress::round_cleared(state, shard.0, shard.1, *round)?
             }
-            Self::InheritProgress(region, splits) => feed_progress::inherit(state, *region, splits)?,
+            Self::InheritProgress(region, splits) => {
+                feed_progress::inherit(state, *region, splits)?
+            }
             Self::Failover(step) => return step.apply(state, now, events),
             Self::Replace(replacement) => return replacement.apply(state, now, events),
             Self::SweepIsolated => return sweep::apply(state, now, true, events),

@@ -15,7 +15,9 @@ use crate::codec;
 use crate::id::{SessionId, TenantId, Version};
 use crate::placement::{SlotRange, Split};
 use crate::shard::versions::{WHOLE_LIST, listed_bytes};
-use crate::shard::{Record, ReplicationCounts, SessionsElsewhere, TenantCounters, counter, replication, set_counter};
+use crate::shard::{
+    Record, ReplicationCounts, SessionsElsewhere, TenantCounters, counter, replication, set_counter,
+};
 use crate::state::{self, Key, StateError, StateWrite};
 use crate::tenant::slot_of;
 use crate::time::UnixMillis;
@@ -56,7 +58,9 @@ impl Counts {
                 counts.with_lease = (is_leased == Some(true)).into();
             }
             counts.replicas = matches!(record, Record::Replica(_)).into();
-            counts.retained_bytes = record.content_mut().map_or(Ok(0), |live| listed_bytes(live))?;
+            counts.retained_bytes = record
+                .content_mut()
+                .map_or(Ok(0), |live| listed_bytes(live))?;
         } else if let Key::Retained(.., version) = key {
             if *version != WHOLE_LIST {
                 counts.retained_bytes = codec::decode(value)?;
@@ -102,28 +106,46 @@ pub(super) fn recount(
     before: Option<&Bytes>,
     after: Option<&Bytes>,
 ) -> Result<(), StateError> {
-    let of = |value: Option<&Bytes>| value.map_or_else(|| Ok(Counts::default()), |value| Counts::of_row(key, value));
+    let of = |value: Option<&Bytes>| {
+        value.map_or_else(|| Ok(Counts::default()), |value| Counts::of_row(key, value))
+    };
     let (before, after) = (of(before)?, of(after)?);
     if let Some(tenant) = tenant_of(key).filter(|_| before != after) {
         let row = Key::SplitCounts(tenant);
         let sum: Counts = state::load(state, &row)?.unwrap_or_default();
-        let sum = sum.combine(after, u64::saturating_add).combine(before, u64::saturating_sub);
+        let sum = sum
+            .combine(after, u64::saturating_add)
+            .combine(before, u64::saturating_sub);
         state.put(row, codec::encode(&sum));
     }
     Ok(())
 }
 
 /// Counts a page of rows.
-pub(super) fn count(state: &mut impl StateWrite, split: Split, from: Key) -> Result<Stage, StateError> {
+pub(super) fn count(
+    state: &mut impl StateWrite,
+    split: Split,
+    from: Key,
+) -> Result<Stage, StateError> {
     let page = page(state, &KINDS, from, PAGE_ROWS)?;
-    for (key, value) in page.rows.iter().filter(|(key, _)| is_counted(key, split.given)) {
+    for (key, value) in page
+        .rows
+        .iter()
+        .filter(|(key, _)| is_counted(key, split.given))
+    {
         recount(state, key, None, Some(value))?;
     }
-    Ok(page.next.map_or(Stage::Counted(split), |next| Stage::Counting(split, next)))
+    Ok(page
+        .next
+        .map_or(Stage::Counted(split), |next| Stage::Counting(split, next)))
 }
 
 /// Takes the counts off the parent's counters, and returns the child's.
-pub(super) fn divide(state: &mut impl StateWrite, split: Split, now: UnixMillis) -> Result<Vec<(Key, Bytes)>, StateError> {
+pub(super) fn divide(
+    state: &mut impl StateWrite,
+    split: Split,
+    now: UnixMillis,
+) -> Result<Vec<(Key, Bytes)>, StateError> {
     let (mut child, mut given_live) = (Vec::new(), BTreeMap::new());
     for (key, value) in state.scan(&Key::SplitCounts(TenantId(0)), usize::MAX)? {
         if let Key::SplitCounts(tenant) = key {
@@ -134,7 +156,9 @@ pub(super) fn divide(state: &mut impl StateWrite, split: Split, now: UnixMillis)
         }
     }
     for (key, value) in state.scan(&Key::SessionsElsewhere(TenantId(0)), usize::MAX)? {
-        let Key::SessionsElsewhere(tenant) = key else { break };
+        let Key::SessionsElsewhere(tenant) = key else {
+            break;
+        };
         let goes = split.given.contains(slot_of(tenant));
         let in_other_half = if goes {
             TenantCounters::load(state, tenant)?.live
@@ -171,7 +195,12 @@ fn give(
     if copies != [0; 3] {
         let [without_lease, with_lease, replicas] = copies;
         let sent_to = ReplicationCounts::load(state, tenant)?.sent_to;
-        let given = ReplicationCounts { without_lease, with_lease, replicas, sent_to };
+        let given = ReplicationCounts {
+            without_lease,
+            with_lease,
+            replicas,
+            sent_to,
+        };
         child.push((Key::ReplicationCounts(tenant), codec::encode(&given)));
         replication::edit_counts(state, tenant, |kept| {
             kept.without_lease = kept.without_lease.saturating_sub(without_lease);

@@ -14,15 +14,15 @@ mod ownership;
 mod prune;
 mod views;
 
-pub use ownership::{is_inherited, slot_of_row};
-pub use views::OwnView;
+pub use ownership::{is_for_other_shard, is_inherited, slot_of_row};
 pub(super) use views::OwnState;
+pub use views::OwnView;
 
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 
 use super::{Command, Outcome, Rejection, ShardHead};
-use crate::id::{ShardId, Slot};
+use crate::id::ShardId;
 use crate::placement::{SlotRange, Split};
 use crate::state::{Key, StateError, StateRead, StateWrite};
 use crate::time::UnixMillis;
@@ -96,8 +96,8 @@ impl SplitState {
 
     /// Whether a command is about a slot of another shard.
     pub(super) fn refuses(&self, command: &Command) -> bool {
-        let is_foreign = |own: SlotRange| ownership::has_slot(command, |slot: Slot| !own.contains(slot));
-        self.slots.is_some_and(is_foreign)
+        self.slots
+            .is_some_and(|own| is_for_other_shard(command, own))
     }
 }
 
@@ -125,27 +125,35 @@ impl SplitStep {
             (Self::Count(split), Some(Stage::Counting(begun, from))) if begun == split => {
                 Some(counts::count(state, split, from)?)
             }
-            (Self::Count(split), Some(stage @ Stage::Counted(begun))) if begun == split => Some(stage),
+            (Self::Count(split), Some(stage @ Stage::Counted(begun))) if begun == split => {
+                Some(stage)
+            }
             (Self::Divide(split), Some(Stage::Counted(begun))) if begun == split => {
                 *child = Some(divide(state, split, now)?);
                 return Ok(Outcome::Done { changed: 0 });
             }
             (Self::Prune, Some(Stage::Pruning(from))) => {
-                let next = own.slots.map_or(Ok(None), |slots| prune::prune(state, slots, from, now))?;
+                let next = own
+                    .slots
+                    .map_or(Ok(None), |slots| prune::prune(state, slots, from, now))?;
                 if next.is_none() {
                     own.erasure = super::encryption_keys::count_erasure(state)?;
                 }
                 next.map(Stage::Pruning)
             }
             (Self::Prune, _) => return Ok(Outcome::Done { changed: 0 }),
-            (Self::Count(_) | Self::Divide(_), _) => return invalid("the shard is at another step of a split"),
+            (Self::Count(_) | Self::Divide(_), _) => {
+                return invalid("the shard is at another step of a split");
+            }
         };
         own.stage = stage.map(Box::new);
         let mut head = ShardHead::load(state)?;
         head.split.0 = own;
         state.put(Key::Head, codec::encode(&head));
         let continues = matches!(stage, Some(Stage::Counting(..) | Stage::Pruning(_)));
-        Ok(Outcome::Done { changed: continues.into() })
+        Ok(Outcome::Done {
+            changed: continues.into(),
+        })
     }
 }
 
@@ -158,13 +166,24 @@ fn divide(state: &mut impl StateWrite, split: Split, now: UnixMillis) -> Result<
     rows.push((Key::Head, codec::encode(&head)));
     head.split.slots = Some(split.kept);
     state.put(Key::Head, codec::encode(&head));
-    Ok(Child { shard: split.child, rows })
+    Ok(Child {
+        shard: split.child,
+        rows,
+    })
 }
 
 /// Up to `limit` rows from `from` on, and the key at which the next ones begin: in the same kind, or in the next of `kinds`.
-fn page(state: &impl StateRead, kinds: &[Key], from: Key, limit: usize) -> Result<Page, StateError> {
+fn page(
+    state: &impl StateRead,
+    kinds: &[Key],
+    from: Key,
+    limit: usize,
+) -> Result<Page, StateError> {
     let mut rows = state.scan(&from, limit.saturating_add(1))?;
-    let next = rows.split_off(rows.len().min(limit)).pop().map(|(key, _)| key);
+    let next = rows
+        .split_off(rows.len().min(limit))
+        .pop()
+        .map(|(key, _)| key);
     let next = next.or_else(|| kinds.iter().copied().find(|first| *first > from));
     Ok(Page { rows, next })
 }

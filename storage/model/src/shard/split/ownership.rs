@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::codec;
 use crate::id::{SessionId, SessionKey, Slot};
+use crate::placement::SlotRange;
 use crate::shard::records::RecordStep;
 use crate::shard::{BillingStep, Command, Erase, FailoverStep, NameStep, ReplicationStep};
 use crate::state::{Due, Key, StateError};
@@ -17,7 +18,10 @@ use crate::tenant::slot_of;
 /// The other kinds stay with the parent: tenants' own records, figures of past days, rights to activate sessions, and
 /// what waits to be sent to a ledger. The child gets a head and counters of its own.
 #[must_use]
-#[expect(clippy::too_many_lines, reason = "a line for each kind, so that a new one needs a decision")]
+#[expect(
+    clippy::too_many_lines,
+    reason = "a line for each kind, so that a new one needs a decision"
+)]
 pub const fn is_inherited(key: &Key) -> bool {
     match key {
         Key::Session(..)
@@ -118,7 +122,10 @@ pub const fn is_inherited(key: &Key) -> bool {
 }
 
 /// The slot of the session that a key names, if the row goes with that session.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the others are in both halves, or stay with the parent")]
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the others are in both halves, or stay with the parent"
+)]
 pub(super) fn slot_of_key(key: &Key) -> Option<Slot> {
     match *key {
         Key::Session(_, session)
@@ -161,8 +168,10 @@ pub fn slot_of_row(key: &Key, value: &Bytes) -> Result<Option<Slot>, StateError>
     Ok(slot_of_key(key))
 }
 
-/// Whether a command needs a slot that passes `test`. Commands that only change sessions which they find need none.
-pub(super) fn has_slot(command: &Command, test: impl Fn(Slot) -> bool) -> bool {
+/// Whether a command needs a slot that is not one of these. Commands that only change sessions which they find need none.
+#[must_use]
+pub fn is_for_other_shard(command: &Command, own: SlotRange) -> bool {
+    let test = |slot: Slot| !own.contains(slot);
     let session = match command {
         Command::Create { session, .. }
         | Command::Update { session, .. }
@@ -177,9 +186,14 @@ pub(super) fn has_slot(command: &Command, test: impl Fn(Slot) -> bool) -> bool {
         Command::Rename(rename) => Some(rename.key.session),
         Command::Share(share) => Some(share.key.session),
         Command::ExpandDelta(expand) => Some(expand.key.session),
-        Command::Billing(BillingStep::SessionsElsewhere(tenant, _)) => return test(slot_of(*tenant)),
+        Command::Billing(BillingStep::SessionsElsewhere(tenant, _)) => {
+            return test(slot_of(*tenant));
+        }
         Command::Replicate(ReplicationStep::ApplyBatch(batch)) => {
-            return batch.sessions.iter().any(|(_, session, _)| test(session.slot()));
+            return batch
+                .sessions
+                .iter()
+                .any(|(_, session, _)| test(session.slot()));
         }
         Command::Replicate(ReplicationStep::Replace(step)) => Some(step.key.session),
         Command::Replicate(ReplicationStep::Failover(step)) => session_of_failover(step),
@@ -221,6 +235,8 @@ const fn session_of_failover(step: &FailoverStep) -> Option<SessionId> {
         | FailoverStep::AddConflict { session_key, .. }
         | FailoverStep::ConflictSent(session_key, _)
         | FailoverStep::ResolveConflict { session_key, .. } => Some(session_key.session),
-        FailoverStep::Promote { .. } | FailoverStep::TakeoverCompleted(..) | FailoverStep::RegionReturned(..) => None,
+        FailoverStep::Promote { .. }
+        | FailoverStep::TakeoverCompleted(..)
+        | FailoverStep::RegionReturned(..) => None,
     }
 }

@@ -42,13 +42,22 @@ pub(super) fn prune(
         if slot_of_key(&key).is_none_or(|slot| own.contains(slot)) {
             continue;
         }
-        if let Key::Session(tenant, session) | Key::StagedSession(tenant, session) | Key::Conflict(tenant, session, _) = key {
+        if let Key::Session(tenant, session)
+        | Key::StagedSession(tenant, session)
+        | Key::Conflict(tenant, session, _) = key
+        {
             if sessions == MAX_SESSIONS {
                 return Ok(Some(key));
             }
             sessions = sessions.saturating_add(1);
             let record = matches!(key, Key::Session(..)).then(|| codec::decode(&value));
-            destroy(state, SessionKey { tenant, session }, record.transpose()?, now, &mut Vec::new())?;
+            destroy(
+                state,
+                SessionKey { tenant, session },
+                record.transpose()?,
+                now,
+                &mut Vec::new(),
+            )?;
         }
         state.delete(key);
     }

@@ -41,7 +41,12 @@ fn is_foreign(slots: SlotRange, key: &Key) -> bool {
     slot_of_key(key).is_some_and(|slot| !slots.contains(slot))
 }
 
-fn scan_own(state: &impl StateRead, slots: SlotRange, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
+fn scan_own(
+    state: &impl StateRead,
+    slots: SlotRange,
+    from: &Key,
+    limit: usize,
+) -> Result<Vec<(Key, Bytes)>, StateError> {
     let (mut own, mut last, mut asked) = (Vec::new(), None, limit);
     while own.len() < limit {
         let rows = state.scan(last.as_ref().unwrap_or(from), asked)?;
@@ -80,7 +85,12 @@ impl<'a, S: StateWrite> OwnState<'a, S> {
             Some(Stage::Counted(split)) => Some((split.given, None)),
             Some(Stage::Pruning(_)) | None => None,
         };
-        Self { state, slots: split.slots, counted, before: BTreeMap::new() }
+        Self {
+            state,
+            slots: split.slots,
+            counted,
+            before: BTreeMap::new(),
+        }
     }
 
     /// Brings the counts up to date with the changes of the entry.

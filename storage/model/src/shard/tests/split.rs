@@ -17,12 +17,27 @@ const DONE: Outcome = Outcome::Done { changed: 0 };
 /// The split of a region's only shard, whose child begins with this slot.
 fn split_at(first: u16) -> Split {
     let whole = ShardTable::new(1).slots(ShardId(0));
-    let (kept, given) = (SlotRange { end: first, ..whole }, SlotRange { first, ..whole });
-    Split { parent: ShardId(0), child: ShardId(1), kept, given }
+    let (kept, given) = (
+        SlotRange {
+            end: first,
+            ..whole
+        },
+        SlotRange { first, ..whole },
+    );
+    Split {
+        parent: ShardId(0),
+        child: ShardId(1),
+        kept,
+        given,
+    }
 }
 
 fn apply_entry(state: &mut MemoryState, now: UnixMillis, commands: Vec<Command>) -> Applied {
-    let entry = ShardEntry { apply_version: Format::NEWEST.apply_version(), log_time: now, commands };
+    let entry = ShardEntry {
+        apply_version: Format::NEWEST.apply_version(),
+        log_time: now,
+        commands,
+    };
     apply(state, &entry).unwrap()
 }
 
@@ -33,10 +48,11 @@ fn step(state: &mut MemoryState, step: SplitStep) -> (Outcome, Option<Child>) {
 
 fn finish(state: &mut MemoryState, repeated: SplitStep) {
     loop {
-        match step(state, repeated).0 {
-            DONE => return,
-            outcome => assert_eq!(outcome, Outcome::Done { changed: 1 }),
+        let (outcome, _) = step(state, repeated);
+        if outcome == DONE {
+            return;
         }
+        assert_eq!(outcome, Outcome::Done { changed: 1 });
     }
 }
 
@@ -51,7 +67,8 @@ fn divide(parent: &mut MemoryState, split: Split) -> MemoryState {
 fn rows_of_slots(state: &MemoryState) -> BTreeMap<Key, Bytes> {
     let mut rows = state.0.clone();
     rows.retain(|key, value| {
-        let is_referenced = matches!(key, Key::ChunkInfo(_)) && codec::decode::<ChunkInfo>(value).unwrap().references > 0;
+        let is_referenced = matches!(key, Key::ChunkInfo(_))
+            && codec::decode::<ChunkInfo>(value).unwrap().references > 0;
         is_referenced || slot_of_row(key, value).unwrap().is_some()
     });
     rows
@@ -64,11 +81,18 @@ fn assert_whole(half: &MemoryState) {
     let add = |tenant: &TenantId, row: [u64; 3], sums: &mut BTreeMap<TenantId, [u64; 3]>| {
         if row != [0; 3] {
             let sum = sums.entry(*tenant).or_default();
-            sum.iter_mut().zip(row).for_each(|(sum, more)| *sum = sum.saturating_add(more));
+            sum.iter_mut()
+                .zip(row)
+                .for_each(|(sum, more)| *sum = sum.saturating_add(more));
         }
     };
     for (key, value) in &half.0 {
-        assert!(slot_of_row(key, value).unwrap().is_none_or(|slot| slots.contains(slot)), "{key:?} has stayed");
+        assert!(
+            slot_of_row(key, value)
+                .unwrap()
+                .is_none_or(|slot| slots.contains(slot)),
+            "{key:?} has stayed"
+        );
         assert!(!matches!(key, Key::SplitCounts(_)));
         if let Key::Session(tenant, _) = key
             && let Record::Live(live) = codec::decode(value).unwrap()
@@ -118,18 +142,56 @@ fn in_slot(number: u8) -> SessionId {
 /// A command for a session that `whole` would carry out in its present state, or a sweep.
 fn command_for(whole: &mut Shard, number: u8, kind: u8) -> Command {
     let (tenant, session) = (TENANT, in_slot(number));
-    let policy = Policy { retention: Retention { revisions: Some(2), ..Retention::default() }, replication_kind: ReplicationKind::Copied, ..Policy::default() };
-    let content = Content { plain_bytes: u64::from(kind).saturating_add(1), ..content("text") };
+    let policy = Policy {
+        retention: Retention {
+            revisions: Some(2),
+            ..Retention::default()
+        },
+        replication_kind: ReplicationKind::Copied,
+        ..Policy::default()
+    };
+    let content = Content {
+        plain_bytes: u64::from(kind).saturating_add(1),
+        ..content("text")
+    };
     let (request, guard, idempotency) = (whole.tag(), Added::default(), None);
     match (whole.record(session), kind) {
         (None, _) => whole.create_command(session, content, policy),
-        (_, 0) => Command::Erase(tenant, Erase::Session { session, notify_regions: false }),
-        (Some(Record::Live(_)), 1..=3) => Command::Delete { tenant, session, request, guard, idempotency, expected: None },
+        (_, 0) => Command::Erase(
+            tenant,
+            Erase::Session {
+                session,
+                notify_regions: false,
+            },
+        ),
+        (Some(Record::Live(_)), 1..=3) => Command::Delete {
+            tenant,
+            session,
+            request,
+            guard,
+            idempotency,
+            expected: None,
+        },
         (Some(Record::Live(live)), _) => {
             let (expected, predecessor) = (live.version, None);
-            Command::Update { tenant, session, request, guard, idempotency, expected, predecessor, content, policy }
+            Command::Update {
+                tenant,
+                session,
+                request,
+                guard,
+                idempotency,
+                expected,
+                predecessor,
+                content,
+                policy,
+            }
         }
-        (Some(_), _) => Command::Undelete { tenant, session, by: Added::default(), policy },
+        (Some(_), _) => Command::Undelete {
+            tenant,
+            session,
+            by: Added::default(),
+            policy,
+        },
     }
 }
 
@@ -185,10 +247,21 @@ fn a_view_refuses_the_sessions_of_the_other_half_and_does_not_list_them() {
         whole.create(in_slot(number), content("text"));
     }
     let mut parent = whole.state.clone();
-    let child = OwnView { state: divide(&mut parent, split), slots: split.given };
-    assert!(matches!(Record::load(&child, TENANT, in_slot(199)), Err(StateError::OtherShard)));
-    assert!(matches!(Record::load(&child, TENANT, in_slot(200)), Ok(Some(_))));
-    let listed = |limit| sessions_with_token(&child, TENANT, index_token("text"), SessionId::FIRST, limit).unwrap();
+    let child = OwnView {
+        state: divide(&mut parent, split),
+        slots: split.given,
+    };
+    assert!(matches!(
+        Record::load(&child, TENANT, in_slot(199)),
+        Err(StateError::OtherShard)
+    ));
+    assert!(matches!(
+        Record::load(&child, TENANT, in_slot(200)),
+        Ok(Some(_))
+    ));
+    let listed = |limit| {
+        sessions_with_token(&child, TENANT, index_token("text"), SessionId::FIRST, limit).unwrap()
+    };
     assert_eq!(listed(1), [in_slot(200)]);
     assert_eq!(listed(1000), Vec::from_iter((200..=250).map(in_slot)));
 }
@@ -196,12 +269,25 @@ fn a_view_refuses_the_sessions_of_the_other_half_and_does_not_list_them() {
 #[test]
 fn steps_that_come_early_twice_or_late_change_nothing() {
     let (mut state, split) = (MemoryState::default(), split_at(6));
-    assert!(matches!(step(&mut state, SplitStep::Divide(split)), (Outcome::Rejected(_), None)));
+    assert!(matches!(
+        step(&mut state, SplitStep::Divide(split)),
+        (Outcome::Rejected(_), None)
+    ));
     finish(&mut state, SplitStep::Count(split));
-    assert!(matches!(step(&mut state, SplitStep::Count(split_at(7))), (Outcome::Rejected(_), None)));
-    let steps = [SplitStep::Divide(split), SplitStep::Prune, SplitStep::Divide(split)];
+    assert!(matches!(
+        step(&mut state, SplitStep::Count(split_at(7))),
+        (Outcome::Rejected(_), None)
+    ));
+    let steps = [
+        SplitStep::Divide(split),
+        SplitStep::Prune,
+        SplitStep::Divide(split),
+    ];
     let applied = apply_entry(&mut state, START, steps.map(Command::Split).into());
-    assert!(matches!(applied.outcomes[..], [DONE, Outcome::Rejected(_), Outcome::Rejected(_)]));
+    assert!(matches!(
+        applied.outcomes[..],
+        [DONE, Outcome::Rejected(_), Outcome::Rejected(_)]
+    ));
     let divided = state.clone();
     for late in [SplitStep::Count(split), SplitStep::Divide(split)] {
         assert_eq!(step(&mut state, late), (DONE, None));
@@ -217,19 +303,31 @@ fn the_end_of_pruning_counts_as_an_erasure_in_both_halves() {
         assert!(SplitState::load(half).unwrap().is_pruning());
         finish(half, SplitStep::Prune);
         let head = ShardHead::load(half).unwrap();
-        assert_eq!((head.erasures, head.split.erasure, head.split.is_pruning()), (1, 1, false));
+        assert_eq!(
+            (head.erasures, head.split.erasure, head.split.is_pruning()),
+            (1, 1, false)
+        );
     }
 }
 
 #[test]
 fn a_limit_of_sessions_counts_those_that_a_split_leaves_in_the_other_half() {
     let slot = crate::tenant::slot_of(TENANT).get();
-    let at = |slot: u16, number| SessionId::new(RegionId::FIRST, Slot::wrapping(slot), [number; 16]);
+    let at =
+        |slot: u16, number| SessionId::new(RegionId::FIRST, Slot::wrapping(slot), [number; 16]);
     for first in [slot, slot.saturating_add(1)] {
         let mut whole = shard();
-        let count = ElsewhereStep::Count { count: ElsewhereCount::default(), began: START, released: 0 };
+        let count = ElsewhereStep::Count {
+            count: ElsewhereCount::default(),
+            began: START,
+            released: 0,
+        };
         whole.bill(BillingStep::SessionsElsewhere(TENANT, count));
-        for session in [at(slot.wrapping_sub(1), 1), at(slot, 2), at(slot.saturating_add(1), 3)] {
+        for session in [
+            at(slot.wrapping_sub(1), 1),
+            at(slot, 2),
+            at(slot.saturating_add(1), 3),
+        ] {
             whole.create(session, content("text"));
         }
         let mut parent = whole.state.clone();
@@ -244,7 +342,15 @@ fn a_child_s_position_in_another_region_is_that_of_its_parent_at_the_split() {
     let (mut here, split, region) = (shard(), split_at(6), RegionId::FIRST);
     let batch = |upto| {
         let (from, sessions) = ((region, split.parent), Vec::new());
-        let batch = FeedBatch { from, round: 2, after: 0, upto, at: START, is_complete: false, sessions };
+        let batch = FeedBatch {
+            from,
+            round: 2,
+            after: 0,
+            upto,
+            at: START,
+            is_complete: false,
+            sessions,
+        };
         Command::Replicate(ReplicationStep::ApplyBatch(Box::new(batch)))
     };
     let inherit = Command::Replicate(ReplicationStep::InheritProgress(region, vec![split]));

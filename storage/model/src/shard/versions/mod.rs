@@ -30,9 +30,9 @@ pub(super) use change::{
 };
 pub use deltas::{EXPANSION_LEAD, ExpandDelta, newest_delta};
 pub use keep::{KEPT_DAYS, MAX_GOOD_VERSIONS, MAX_OLDER_VERSIONS};
-pub(super) use list::{WHOLE_LIST, listed_bytes};
 #[cfg(test)]
 pub(super) use list::checked_rows;
+pub(super) use list::{WHOLE_LIST, listed_bytes};
 pub use read::{BodyPlace, StoredVersion, current_body, revisions, stored_versions};
 pub(super) use read::{find_older, older_for_transfer, with_base};
 

@@ -1,0 +1,146 @@
+//! Drives a split that the planner has begun, for the halves that this node leads (`docs/design/splits.md`).
+//!
+//! Each step follows from the meta group's record and the half's own state, so a new leader continues where the old one
+//! stopped.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::format::Format;
+use model::id::{GroupId, ShardId};
+use model::meta::{MetaCommand, SplitCommand, SplitProgress};
+use model::shard::split::{SplitState, SplitStep, Stage};
+use model::shard::{Command, Outcome};
+use tokio::time::{Instant, sleep};
+
+use super::cluster_view::ClusterView;
+use super::core_parts::Core;
+use super::lifecycle::Lifecycle;
+use super::local_node::LocalNode;
+use super::meta_change::MetaChanges;
+use super::replicas::Replicas;
+use crate::shard::ShardGroup as _;
+
+/// Between two looks at a split that is under way, while this node has nothing to do for it.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// How long one entry may take.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What the leader of a half does next.
+#[derive(Debug, PartialEq, Eq)]
+enum Step {
+    Propose(SplitStep),
+    Report(SplitCommand),
+}
+
+/// See the module.
+pub(super) struct Splitter {
+    node: Arc<LocalNode>,
+    lifecycle: Arc<Lifecycle>,
+    cluster: Arc<ClusterView>,
+    replicas: Arc<Replicas>,
+    meta_changes: Arc<MetaChanges>,
+}
+
+impl Splitter {
+    pub(super) fn new(core: &Core, meta_changes: &Arc<MetaChanges>) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(&core.node),
+            lifecycle: Arc::clone(&core.lifecycle),
+            cluster: Arc::clone(&core.cluster),
+            replicas: Arc::clone(&core.replicas),
+            meta_changes: Arc::clone(meta_changes),
+        })
+    }
+
+    /// Drives splits for as long as the host runs.
+    pub(super) async fn run(self: Arc<Self>) {
+        let halves = async {
+            tokio::join!(
+                self.drive(|it| it.split.parent),
+                self.drive(|it| it.split.child)
+            )
+        };
+        self.lifecycle.stop.run_until_cancelled(halves).await;
+    }
+
+    async fn drive(&self, half: fn(&SplitProgress) -> ShardId) {
+        let mut maps = self.cluster.subscribe();
+        loop {
+            let under_way = maps
+                .borrow_and_update()
+                .regions
+                .get(&self.node.region)
+                .and_then(|region| region.splits.under_way);
+            if let Some(progress) = &under_way
+                && self.advance(progress, half(progress)).await
+            {
+                continue;
+            }
+            tokio::select! {
+                biased;
+                changed = maps.changed() => if changed.is_err() { return },
+                () = sleep(CHECK_INTERVAL), if under_way.is_some() => {}
+            }
+        }
+    }
+
+    /// Takes the next step of a half, if this node leads it. Returns whether another one can follow at once.
+    async fn advance(&self, progress: &SplitProgress, half: ShardId) -> bool {
+        let group = GroupId::Shard(self.node.region, half);
+        let shard = self.replicas.shard_in_service(group);
+        let Some(shard) =
+            shard.filter(|shard| shard.is_leader() && self.node.format.applied() >= Format::SPLITS)
+        else {
+            return false;
+        };
+        let state = || SplitState::load(&shard.view().ok()?).ok();
+        let before = state();
+        match before
+            .as_ref()
+            .and_then(|own| next_step(progress, half, own))
+        {
+            Some(Step::Propose(step)) => {
+                let deadline = Instant::now() + STEP_TIMEOUT;
+                let outcome = shard
+                    .proposer
+                    .propose(Some(Command::Split(step)), deadline)
+                    .await;
+                matches!(outcome, Ok(Some(Outcome::Done { .. }))) && state() != before
+            }
+            Some(Step::Report(command)) => {
+                let reported = self
+                    .meta_changes
+                    .propose(MetaCommand::Split(self.node.region, command));
+                if let Err(error) = reported.await {
+                    tracing::warn!(%group, %error, "a step of a split was not reported");
+                }
+                false
+            }
+            None => false,
+        }
+    }
+}
+
+/// The next step of a half in this state. `None` while it waits for the other half, or the record is outdated.
+fn next_step(progress: &SplitProgress, half: ShardId, own: &SplitState) -> Option<Step> {
+    let split = progress.split;
+    let is_parent = half == split.parent;
+    if own.slots == Some(if is_parent { split.kept } else { split.given }) {
+        if own.is_pruning() {
+            return Some(Step::Propose(SplitStep::Prune));
+        }
+        return (progress.pruned != Some(half))
+            .then_some(Step::Report(SplitCommand::Pruned(split, half)));
+    }
+    if !is_parent || own.slots.is_some_and(|slots| slots != split.whole()) {
+        return None;
+    }
+    Some(if own.stage.as_deref() != Some(&Stage::Counted(split)) {
+        Step::Propose(SplitStep::Count(split))
+    } else if progress.is_published {
+        Step::Propose(SplitStep::Divide(split))
+    } else {
+        Step::Report(SplitCommand::Publish(split))
+    })
+}
