@@ -1,19 +1,22 @@
 //! Chooses what a new backup takes over from the last one.
 
+use std::iter;
+
 use client::Http;
 use environment::console;
 use environment::exit::Problem;
+use model::id::GroupId;
 
 use super::proof;
-use super::set::{self, BackupSet, writer_of};
-use super::source::SourceCluster;
+use super::set::{self, BackupSet, Group, writer_of};
+use super::source::{Shard, SourceCluster};
 use super::store::{BackupStore, Object};
 
 /// The packs of changes that a group may always have, and may never have.
 const CHANGE_PACKS: std::ops::Range<usize> = 7..200;
 
 /// Whether a group is stored whole again, because its changes outweigh its last whole backup. So a backup is at most about
-/// twice as large as its content, and old packs can be pruned.
+/// twice as large as its content, three times after a split, and old packs can be pruned.
 fn has_outgrown(packs: &[Object]) -> bool {
     let first = packs.first().map(|pack| writer_of(&pack.name));
     let (whole, changes): (Vec<_>, Vec<_>) = packs
@@ -52,6 +55,21 @@ pub(crate) async fn base_of(
             .take_if(|ledgers| has_outgrown(&ledgers.packs));
     }
     without_lost_packs(place, last).await.map(Some)
+}
+
+/// What the last backup has of a shard: the shard itself, or the one from which it was split off since.
+///
+/// A restore reads a pack once for each shard that uses it. So packs are used after one split, and not after a second.
+pub(crate) fn base_of_shard<'a>(last: &'a BackupSet, shard: &Shard) -> Option<&'a Group> {
+    let table = &shard.table;
+    let mut lineage = iter::successors(Some(shard.id), |id| Some(table.origin(*id)?.parent));
+    let group = lineage.find_map(|id| {
+        let name = GroupId::Shard(shard.region, id).to_string();
+        last.groups.iter().find(|group| group.group == name)
+    })?;
+    let packed = group.pack_slots;
+    let packed = packed.unwrap_or_else(|| shard.founding_slots().width());
+    (table.slots(shard.id).width() >= packed / 2).then_some(group)
 }
 
 /// The last backup without the shards of which a pack is missing or has another size. A new backup would refer to that

@@ -1,5 +1,7 @@
 //! Describes the backups in a place, and says whether the last one is what an operator would want to restore.
 
+use std::collections::BTreeMap;
+
 use api::backups::BackupSummary;
 use environment::exit::Problem;
 
@@ -38,10 +40,9 @@ pub async fn summaries(place: &BackupStore) -> Result<Vec<BackupSummary>, Proble
         };
         if let Some(set) = found {
             summary.sessions = set.sessions();
-            summary.bytes = set
-                .objects()
-                .map(|object| object.bytes)
-                .fold(0, u64::saturating_add);
+            let objects = set.objects().map(|object| (&object.name, object.bytes));
+            let objects: BTreeMap<_, _> = objects.collect();
+            summary.bytes = objects.into_values().fold(0, u64::saturating_add);
             summary.whole = !set.partial
                 && !failed.contains(&set.name)
                 && set.missing == 0

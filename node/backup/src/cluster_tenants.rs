@@ -6,9 +6,10 @@ use model::backup::Frame;
 use model::codec::Blob;
 use model::id::{RequestId, TenantId};
 
+use super::frames::Frames;
 use super::keys::{KeyChanges, wrapped_key};
 use super::lists::name_key_row;
-use super::source::{Frames, SourceCluster};
+use super::source::SourceCluster;
 use client::Http;
 use environment::console;
 use environment::exit::{Exit, Problem};

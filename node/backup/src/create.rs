@@ -2,7 +2,6 @@
 //! stored again.
 
 use std::collections::BTreeMap;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,18 +11,21 @@ use environment::exit::{Exit, Problem};
 use jiff::Timestamp;
 use model::format::Format;
 use model::id::{SessionKey, TenantId};
-use model::status::GroupStatus;
+use model::placement::SlotRange;
 
-use super::base::base_of;
+use super::base::{base_of, base_of_shard};
+use super::cluster_keys::{keys_of_shard, live_sessions, store_keys};
 use super::cluster_tenants::{ClusterTenants, read_tenants};
-use super::keys::{self, KeyChanges, KeyFile, NAME_KEYS, current_keys};
+use super::frames::with_retries;
+use super::keys::{self, KeyChanges, KeyFile, NAME_KEYS};
 use super::lists::read_list;
 use super::moved_sessions::{MovedSessions, newest, without_older};
-use super::set::{self, BackupSet, Draft, FORMAT_WITH_LEDGERS, Group, region_of};
+use super::set::{self, BackupSet, Draft, FORMAT_WITH_LEDGERS, Group};
 use super::shard::ShardReader;
-use super::source::{SourceCluster, with_retries};
+use super::source::{Shard, SourceCluster};
 use super::store::BackupStore;
 use super::tenants::Tenants;
+use super::walk::{RegionSlots, ShardWalk};
 use super::{erased_tenants, ledgers, owner, proof};
 
 /// Sessions that left their shard up to this long before the backup began may still be moving. It also allows for
@@ -78,17 +80,11 @@ pub(crate) async fn create_at(
     now: Timestamp,
 ) -> Result<(BackupSet, Result<(), Problem>), Problem> {
     let mut source = SourceCluster::open(servers).await?;
-    match source.missing() {
-        Some(text) if wanted.partial => {
-            console::note(&format!(
-                "{text}: the backup does not have their sessions and ledgers"
-            ));
-        }
-        Some(text) => {
-            let hint = "try again when they answer; --partial continues without their sessions, except those that other regions have taken over";
-            return Err(Problem::new(Exit::Unavailable, text).hint(hint));
-        }
-        None => {}
+    check_answers(&source, wanted)?;
+    if let Some(text) = source.missing() {
+        console::note(&format!(
+            "{text}: the backup does not have their sessions and ledgers"
+        ));
     }
     let owner = owner::claim(&source, place, wanted.foreign == ForeignPlace::Adopt).await?;
     source.keeps_keys = owner.keeps_keys();
@@ -104,6 +100,15 @@ pub(crate) async fn create_at(
         drop(place.remove(&format!("tenants/{name}")).await);
     }
     stored
+}
+
+/// Fails if shards do not answer, unless the backup may be partial.
+fn check_answers(source: &SourceCluster<'_>, wanted: CreateOptions) -> Result<(), Problem> {
+    let missing = source.missing().filter(|_| !wanted.partial);
+    missing.map_or(Ok(()), |text| {
+        let hint = "try again when they answer; --partial continues without their sessions, except those that other regions have taken over";
+        Err(Problem::new(Exit::Unavailable, text).hint(hint))
+    })
 }
 
 async fn store(
@@ -123,6 +128,7 @@ async fn store(
     let mut erased = KeyChanges::of(&source);
     let (mut groups, missing) =
         read_shards(&source, place, &name, base.as_ref(), &mut erased).await?;
+    check_answers(&source, wanted)?;
     let mut erased_keys = keys::purge(place, &erased).await?;
     // Ledgers are read after the shards, so that they have all use of the sessions in the backup.
     let format = set::format_for(Format(source.cluster.format));
@@ -200,34 +206,38 @@ async fn read_shards(
     let erased_tenants = read_tenants(source).await?.erased;
     let mut began = began(source);
     let (mut groups, mut moved) = (Vec::new(), MovedSessions::default());
-    for status in source.shards() {
-        let name = &status.group;
+    let (mut walk, mut ranges) = (ShardWalk::of_cluster(source), Vec::new());
+    while let Some(shard) = walk.shard().await? {
+        let (name, region) = (shard.name(), shard.region);
         environment::progress::say(&format!(
             "backing up {name}, {} shards are done",
             groups.len()
         ));
-        let mut before = base.iter().flat_map(|base| &base.groups);
-        let before = before.find(|it| it.group == *name);
+        let before = base.and_then(|base| base_of_shard(base, &shard));
         let file = KeyFile::read(place, name).await?;
-        let mut shard = match read_shard(source, status, place, set, before, began).await {
+        let (slots, mut reader) = match read_shard(source, &shard, place, set, before, began).await
+        {
             Err(problem) if problem.exit() == Exit::Refused && began.is_some() => {
                 console::note(
                     "some nodes run an older version: sessions that move during the backup may be missing",
                 );
                 began = None;
-                read_shard(source, status, place, set, before, None).await
+                read_shard(source, &shard, place, set, before, None).await
             }
             read => read,
         }?;
-        moved.note(region_of(name), &shard);
-        let mut change = std::mem::take(&mut shard.change);
+        moved.note(region, &reader);
+        let mut change = std::mem::take(&mut reader.change);
         change.tenants.clone_from(&erased_tenants);
         change.set = Some(set.to_owned());
         erased.erased.extend(change.erased.iter().copied());
-        store_keys(source, status, file, change).await?;
-        groups.push(shard.finish(name).await?);
+        let range = RegionSlots { region, slots };
+        store_keys(source, range, file, change).await?;
+        groups.push(reader.finish(name).await?);
+        ranges.push(range);
+        walk.advance(slots);
     }
-    let missing = moved.find(source, place, set, &mut groups).await?;
+    let missing = moved.find(source, place, set, &mut groups, &ranges).await?;
     drop_older(place, set, &mut groups).await?;
     Ok((groups, missing))
 }
@@ -240,22 +250,23 @@ fn began(source: &SourceCluster<'_>) -> Option<u64> {
     source.has_moves().then_some(began)
 }
 
-/// Reads a shard with the last backup as the base, or all of it if the base lacks too much.
+/// Reads a shard with the last backup as the base, or all of it if the base lacks too much. Also returns its slots.
 async fn read_shard<'a>(
     source: &SourceCluster<'_>,
-    status: &GroupStatus,
+    shard: &Shard,
     place: &'a BackupStore,
     set: &'a str,
     before: Option<&Group>,
     moved_since: Option<u64>,
-) -> Result<ShardReader<'a>, Problem> {
+) -> Result<(SlotRange, ShardReader<'a>), Problem> {
     with_retries(|| async {
-        let mut shard = ShardReader::new(place, set, before).await?;
-        if !shard.read(source, status, moved_since).await? {
-            shard = ShardReader::new(place, set, None).await?;
-            shard.read(source, status, moved_since).await?;
+        let mut reader = ShardReader::new(place, set, shard, before).await?;
+        let (mut slots, is_known) = reader.read(source, shard, moved_since).await?;
+        if !is_known {
+            reader = ShardReader::new(place, set, shard, None).await?;
+            slots = reader.read(source, shard, moved_since).await?.0;
         }
-        Ok(shard)
+        Ok((slots, reader))
     })
     .await
 }
@@ -276,26 +287,6 @@ async fn drop_older(place: &BackupStore, set: &str, groups: &mut [Group]) -> Res
     Ok(())
 }
 
-/// Stores the keys that a shard sent. `file` was read before that. If another backup has replaced the file since, the
-/// shard is asked again, because a key may have been destroyed and removed from the file meanwhile.
-pub(crate) async fn store_keys(
-    source: &SourceCluster<'_>,
-    status: &GroupStatus,
-    file: KeyFile<'_>,
-    mut change: KeyChanges,
-) -> Result<(), Problem> {
-    change.keeps_keys = source.keeps_keys;
-    if file.replace(&change).await?.is_none() {
-        let ask = async || {
-            let now = current_keys(source, status).await?;
-            let tenants = read_tenants(source).await?.erased;
-            Ok(KeyChanges { tenants, ..now })
-        };
-        keys::update(file.place(), &status.group, change, ask).await?;
-    }
-    Ok(())
-}
-
 /// Removes the keys of erased sessions and tenants from all backups in a place. Returns how many there were.
 pub async fn purge_erased(
     servers: &Http,
@@ -311,14 +302,14 @@ pub async fn purge_erased(
     source.keeps_keys = owner.keeps_keys();
     let (found, mut gone) = update_name_keys(&source, place, None).await?;
     let mut erased = KeyChanges::of(&source);
-    for status in source.shards() {
-        let ask = async || {
-            let now = current_keys(&source, status).await?;
-            erased.erased.extend(now.erased.iter().copied());
-            let tenants = found.erased.clone();
-            Ok(KeyChanges { tenants, ..now })
-        };
-        gone += keys::update(place, &status.group, KeyChanges::of(&source), ask).await?;
+    let mut walk = ShardWalk::of_cluster(&source);
+    while let Some(shard) = walk.shard().await? {
+        let (file, region) = (KeyFile::read(place, shard.name()).await?, shard.region);
+        let (slots, mut change) = keys_of_shard(&source, &shard).await?;
+        change.tenants.clone_from(&found.erased);
+        erased.erased.extend(change.erased.iter().copied());
+        gone += store_keys(&source, RegionSlots { region, slots }, file, change).await?;
+        walk.advance(slots);
     }
     gone += keys::purge(place, &erased).await?;
     gone += erased_tenants::purge(place, &owner, Tenants::read(found.frames.into())?).await?;
@@ -340,16 +331,12 @@ pub(crate) async fn sessions_of(
     source: &SourceCluster<'_>,
     tenant: TenantId,
 ) -> Result<Vec<SessionKey>, Problem> {
+    let mut live = live_sessions(source).await?;
     if let Some(text) = source.missing() {
         return Err(Problem::new(Exit::Unavailable, text));
     }
-    let mut all = BTreeSet::new();
-    for status in source.shards() {
-        let now = current_keys(source, status).await?;
-        let key = now.keys.iter().map(|(key, _)| key);
-        all.extend(key.filter(|key| key.tenant == tenant));
-    }
-    Ok(all.into_iter().collect())
+    live.retain(|key| key.tenant == tenant);
+    Ok(live.into_iter().collect())
 }
 
 /// Adds the name keys of tenants to those of older backups, and removes those of erased tenants. Also returns how many

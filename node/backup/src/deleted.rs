@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use environment::exit::Problem;
-use model::backup::{Frame, MAX_SELECTED_SESSIONS};
+use model::backup::Frame;
 use model::id::SessionKey;
 use model::shard::Location;
 
-use super::keys::live_sessions;
-use super::set::region_of;
+use super::cluster_keys::live_sessions;
 use super::source::SourceCluster;
+use super::walk::{RegionSlots, Selection};
 
 /// Those of the sessions that are deleted, and not erased.
 pub(crate) async fn among(
@@ -23,17 +23,10 @@ pub(crate) async fn among(
     // For a live session, a shard would send the whole content.
     let live = live_sessions(source).await?;
     sessions.retain(|key| !live.contains(key));
-    sessions.sort_unstable();
-    for status in source.shards() {
-        // A session may have been deleted in any region.
-        let region = region_of(&status.group);
-        let is_here = |key: &SessionKey| {
-            let shard = region.and_then(|region| source.shard_of(key.session, region));
-            shard.is_some_and(|shard| shard.group == status.group)
-        };
-        let here: Vec<SessionKey> = sessions.iter().copied().filter(is_here).collect();
-        for some in here.chunks(MAX_SELECTED_SESSIONS) {
-            let mut frames = source.export_only(status, some).await?;
+    // A session may have been deleted in any region.
+    for region in source.regions() {
+        let mut selection = Selection::new(source, RegionSlots::all(region), &sessions);
+        while let Some(mut frames) = selection.next_export().await? {
             loop {
                 match frames.next().await? {
                     Frame::Located(tenant, session, Location::Deleted(Some(_))) => {

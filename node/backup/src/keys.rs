@@ -8,24 +8,23 @@
 //! A session without a key counts as erased. So a file has a checksum and says which backups it covers, which tells a
 //! lost key from a destroyed one.
 //!
+//! A split moves no key. The parent's file keeps the child's keys for the older backups, until these are pruned, and the
+//! child's file gets them with the next backup. So an erasure searches all files.
+//!
 //! Each file has a copy, which follows it, and counts only if the file is missing, damaged or older.
 
 use std::collections::BTreeSet;
 use std::iter;
 
 use bytes::{Buf as _, Bytes};
-use http::Method;
-use model::backup::Frame;
 use model::codec::Blob;
 use model::id::{SessionId, SessionKey, TenantId};
 use model::shard::wrapping_key;
-use model::status::GroupStatus;
 
-use super::lists::KeyList;
-use super::set::{self, BackupSet, FORMAT_WITH_LEDGERS};
-use super::source::{SourceCluster, with_retries};
+use super::lists::{KeyList, SessionList};
+use super::set::{self, BackupSet, FORMAT_WITH_LEDGERS, region_of};
+use super::source::SourceCluster;
 use super::store::{BackupStore, Condition, ObjectVersion};
-use client::Call;
 use environment::console;
 use environment::exit::{Exit, Problem};
 
@@ -137,7 +136,7 @@ impl KeyChanges {
     }
 
     /// Adds later changes.
-    fn add(&mut self, later: Self) {
+    pub(crate) fn add(&mut self, later: Self) {
         self.keys = self.keys.merge(&later.keys);
         self.erased.extend(later.erased);
         self.tenants.extend(later.tenants);
@@ -248,7 +247,15 @@ impl<'a> KeyFile<'a> {
         let names = set::list(self.place).await?;
         let last = names.iter().map(|name| number_of(name)).max().unwrap_or(0);
         let mut next = Coverage::default();
-        if !self.condition.is_intact() {
+        if self.condition == Condition::Missing {
+            // The first file of a new shard has lost nothing, also of a backup that began before the last one.
+            for name in names.iter().rev() {
+                if self.is_used_by(name).await? {
+                    next.lost_until = last;
+                    break;
+                }
+            }
+        } else if !self.condition.is_intact() {
             next.lost_until = last;
         } else if let Some(coverage) = self.coverage {
             next = coverage;
@@ -268,7 +275,7 @@ impl<'a> KeyFile<'a> {
 
     /// Whether the backup with this name has written the file. A partial one leaves out some shards.
     async fn is_used_by(&self, name: &str) -> Result<bool, Problem> {
-        let own = self.name.trim_start_matches("keys/");
+        let own = self.group();
         let set = BackupSet::find(self.place, name).await?;
         Ok(own == NAME_KEYS
             || set.is_none_or(|set| set.groups.iter().any(|group| group.group == own)))
@@ -286,11 +293,34 @@ impl<'a> KeyFile<'a> {
         };
         // Early releases wrote no name keys, and an empty file for a shard without sessions.
         let is_gone = self.seen == ObjectVersion::Missing;
-        Ok(match self.name.trim_start_matches("keys/") {
+        Ok(match self.group() {
             NAME_KEYS => last.format >= FORMAT_WITH_LEDGERS,
             shard => (last.groups.iter())
                 .any(|group| group.group == shard && (is_gone || group.sessions > 0)),
         })
+    }
+
+    /// Takes the listed keys that this file has lost from the files of the region's other shards. After a split, backups
+    /// store the keys of the child's sessions only in the child's file.
+    pub(crate) async fn recover(&mut self, list: &SessionList) -> Result<(), Problem> {
+        for group in shards(self.place).await? {
+            if list.iter().all(|(key, _)| self.find(key).is_some()) {
+                break;
+            }
+            if group != self.group() && region_of(&group) == region_of(self.group()) {
+                let other = Self::read(self.place, &group).await?;
+                if other.condition.is_intact() {
+                    let listed = other.keys.without(|key| list.find(key).is_none());
+                    self.keys = listed.merge(&self.keys);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The name of its shard, or [`NAME_KEYS`].
+    pub(crate) fn group(&self) -> &str {
+        self.name.trim_start_matches("keys/")
     }
 
     pub(crate) fn sessions(&self) -> impl Iterator<Item = SessionKey> {
@@ -384,8 +414,8 @@ pub(crate) async fn shards(place: &BackupStore) -> Result<BTreeSet<String>, Prob
 }
 
 /// Removes destroyed keys from the files of all shards, and returns how many there were. A session may have been in
-/// another shard when it was backed up: it has moved since, or was restored into a cluster with another number of
-/// shards.
+/// another shard when it was backed up: it has moved since, its shard was split, or it was restored into a cluster with
+/// another number of shards.
 pub(crate) async fn purge(place: &BackupStore, erased: &KeyChanges) -> Result<u64, Problem> {
     let mut gone = 0;
     for group in shards(place).await? {
@@ -397,45 +427,6 @@ pub(crate) async fn purge(place: &BackupStore, erased: &KeyChanges) -> Result<u6
         }
     }
     Ok(gone)
-}
-
-/// Reads the keys of all sessions that live in a shard now, and which sessions were erased there.
-pub(crate) async fn current_keys(
-    source: &SourceCluster<'_>,
-    group: &GroupStatus,
-) -> Result<KeyChanges, Problem> {
-    with_retries(|| read_keys(source, group)).await
-}
-
-/// The sessions that live in the shards that answer.
-pub(crate) async fn live_sessions(
-    source: &SourceCluster<'_>,
-) -> Result<BTreeSet<SessionKey>, Problem> {
-    let mut live = BTreeSet::new();
-    for status in source.shards() {
-        let now = current_keys(source, status).await?;
-        live.extend(now.keys.iter().map(|(key, _)| key));
-    }
-    Ok(live)
-}
-
-async fn read_keys(source: &SourceCluster<'_>, group: &GroupStatus) -> Result<KeyChanges, Problem> {
-    // With this time, the node sends no content.
-    let path = format!("/admin/v1/backup/{}?since={}", group.group, u64::MAX);
-    let mut frames = source.export(group, &Call::new(Method::GET, &path)).await?;
-    let mut now = KeyChanges::default();
-    loop {
-        match frames.next().await? {
-            Frame::Key(tenant, session, form) => now
-                .keys
-                .push(SessionKey { tenant, session }, wrapped_key(&form)?),
-            Frame::Erased(tenant, session) => {
-                now.erased.insert(SessionKey { tenant, session });
-            }
-            Frame::End(_) => return Ok(now),
-            _ => {}
-        }
-    }
 }
 
 /// The bytes of a wrapped key, for a row of a list.

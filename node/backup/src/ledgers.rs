@@ -13,9 +13,10 @@ use model::tenant::Tenant;
 
 use super::cluster_tenants::read_tenants;
 use super::findings::Findings;
+use super::frames::with_retries;
 use super::send::{BATCH, send, send_one};
 use super::set::{BackupSet, Group, Ledgers};
-use super::source::{SourceCluster, with_retries};
+use super::source::SourceCluster;
 use super::store::{BackupStore, Object};
 use super::tenants::Tenants;
 use client::{Call, Http};
@@ -71,7 +72,7 @@ pub(crate) async fn summaries(place: &BackupStore, set: &BackupSet) -> Result<Su
     Ok(all)
 }
 
-/// Stores the ledgers of all shards, and adds them to their `groups`. Returns those of the record groups.
+/// Stores the ledgers of the founding shards, and adds them to their `groups`. Returns those of the record groups.
 /// `base` is the last backup.
 pub(crate) async fn back_up(
     source: &SourceCluster<'_>,
@@ -81,7 +82,10 @@ pub(crate) async fn back_up(
     groups: &mut [Group],
 ) -> Result<BTreeMap<String, Ledgers>, Problem> {
     let tenants = read_tenants(source).await?;
-    for (shard, group) in source.shards().zip(&mut *groups) {
+    for group in &mut *groups {
+        let Some(shard) = source.founding_shard(&group.group) else {
+            continue;
+        };
         let mut before = base.iter().flat_map(|base| &base.groups);
         let before = before.find(|before| before.group == group.group);
         let before = before.and_then(|before| before.ledgers.as_ref());

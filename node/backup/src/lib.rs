@@ -3,7 +3,7 @@
 //! | object | content |
 //! |---|---|
 //! | `sets/SET.json` | a backup: its groups, and the packs of each with their hashes. It is written last |
-//! | `data/SET/GROUP-N` | a pack: frames of encrypted sessions. It never changes, and later sets use it, too |
+//! | `data/SET/GROUP-N` | a pack: frames of encrypted sessions. It never changes, and later sets use it, too: after a split, for both halves |
 //! | `sums/SET/GROUP-N` | a checksum for each session in that pack. It is read only if the pack is damaged |
 //! | `lists/SET/GROUP` | the sessions of a shard, with their versions and the hashes of their content |
 //! | `ledgers/SET/GROUP`, `ledgers/SET/GROUP-N` | the summaries of a shard's ledgers; a pack of their records, closed invoices and audit records, which later sets use, too |
@@ -20,6 +20,7 @@
 //!
 //! - Each group is in the state of one moment. A session that moves meanwhile is in one of them (`moved_sessions.rs`),
 //!   or the set counts it as missing.
+//! - Each slot of a region is in one group, whenever shards split (`walk.rs`).
 //! - A set that exists is complete. `verify` reads all of it, with its keys.
 //! - No session in it can be decrypted without the cluster's master key. That key also authenticates the set
 //!   (`proof.rs`).
@@ -30,11 +31,13 @@
 mod base;
 pub mod catalog;
 mod check;
+mod cluster_keys;
 mod cluster_tenants;
 pub mod create;
 mod deleted;
 mod erased_tenants;
 pub mod findings;
+mod frames;
 mod keys;
 mod ledgers;
 mod lists;
@@ -54,4 +57,5 @@ mod tenants;
 #[cfg(test)]
 mod tests;
 pub mod verify;
+mod walk;
 pub mod webhooks;

@@ -12,16 +12,16 @@ use std::time::Duration;
 
 use model::id::{RegionId, SessionKey, Version};
 use model::shard::Location;
-use model::status::GroupStatus;
 use tokio::time::{Instant, sleep};
 
-use super::create::store_keys;
+use super::cluster_keys::store_keys;
 use super::keys::KeyFile;
 use super::lists::{SessionList, decode_entry, read_list, salvage_list};
 use super::set::Group;
 use super::shard::ShardReader;
 use super::source::SourceCluster;
 use super::store::BackupStore;
+use super::walk::{RegionSlots, Selection};
 use environment::exit::Problem;
 
 /// How long moving sessions are looked for. A move ends within seconds, even if the node that carries it out fails.
@@ -50,7 +50,7 @@ impl MovedSessions {
     }
 
     /// Adds the sessions that a shard of this region reported.
-    pub(crate) fn note(&mut self, region: Option<RegionId>, shard: &ShardReader<'_>) {
+    pub(crate) fn note(&mut self, region: RegionId, shard: &ShardReader<'_>) {
         for (key, known) in &shard.locations {
             if let Location::Moved(away) = known {
                 let (region, epoch) = (away.home, away.epoch);
@@ -58,32 +58,27 @@ impl MovedSessions {
             }
         }
         for (key, version) in &shard.new {
-            if let Some(region) = region {
-                let epoch = version.epoch;
-                self.add(*key, Destination { region, epoch });
-            }
+            let epoch = version.epoch;
+            self.add(*key, Destination { region, epoch });
         }
     }
 
-    /// Finds these sessions and adds them to the shards where they live now. Returns how many were moving at every
-    /// search.
+    /// Finds these sessions and adds them to the groups of their present regions. `ranges` has the slots with which each
+    /// group was read. Returns how many were moving at every search.
     pub(crate) async fn find(
         mut self,
         source: &SourceCluster<'_>,
         place: &BackupStore,
         set: &str,
         groups: &mut [Group],
+        ranges: &[RegionSlots],
     ) -> Result<u64, Problem> {
         let end = Instant::now() + SEARCH_TIMEOUT;
         while !self.0.is_empty() && Instant::now() < end {
             let mut left = Self::default();
-            for group in &mut *groups {
-                let status = source.shards().find(|it| it.group == group.group);
-                if let Some(status) = status {
-                    let shard = (status, &mut *group);
-                    self.find_in(source, place, set, shard.0, shard.1, &mut left)
-                        .await?;
-                }
+            for (group, range) in groups.iter_mut().zip(ranges) {
+                self.find_in(source, place, set, *range, group, &mut left)
+                    .await?;
             }
             let waits = |(key, to): (&SessionKey, &Destination)| self.0.get(key) == Some(to);
             if left.0.iter().any(waits) {
@@ -94,20 +89,19 @@ impl MovedSessions {
         Ok(self.0.len() as u64)
     }
 
-    /// Looks for the sessions that moved to this shard. The others are found in their own shards. Those that have not
+    /// Looks for the sessions that moved to this group's slots, also if a split has divided these since. Those that have not
     /// arrived yet, or have moved on, are added to `left`.
     async fn find_in(
         &self,
         source: &SourceCluster<'_>,
         place: &BackupStore,
         set: &str,
-        status: &GroupStatus,
+        range: RegionSlots,
         group: &mut Group,
         left: &mut Self,
     ) -> Result<(), Problem> {
         let is_here = |(key, to): &(&SessionKey, &Destination)| {
-            let shard = source.shard_of(key.session, to.region);
-            shard.is_some_and(|it| it.group == status.group)
+            to.region == range.region && range.slots.contains(key.session.slot())
         };
         let mut here = self.0.iter().filter(is_here).peekable();
         if here.peek().is_none() {
@@ -125,11 +119,12 @@ impl MovedSessions {
         }
         let file = KeyFile::read(place, &group.group).await?;
         let mut shard = ShardReader::with_packs(place, set, group.packs.clone());
-        shard.read_only(source, status, &here).await?;
+        let selection = Selection::new(source, range, &here);
+        shard.read_only(selection, &group.group).await?;
         for key in here {
             let to = self.0[&key];
             match shard.locations.get(&key) {
-                // The session was found and read, or was erased.
+                // The session was found and read, or was erased, or the backup lacks its shard.
                 None => {}
                 Some(Location::Deleted(last)) if last.is_none_or(|it| it.epoch >= to.epoch) => {}
                 Some(Location::Moved(away)) if away.epoch > to.epoch => {
@@ -140,7 +135,7 @@ impl MovedSessions {
                 Some(_) => left.add(key, to),
             }
         }
-        store_keys(source, status, file, std::mem::take(&mut shard.change)).await?;
+        store_keys(source, range, file, std::mem::take(&mut shard.change)).await?;
         let list = list.merge(&shard.list);
         group.packs = shard.finish_packs(&group.group).await?;
         group.store_list(place, set, list).await

@@ -11,7 +11,7 @@ use environment::exit::{Exit, Problem, chain};
 use model::id::SessionKey;
 use serde::{Deserialize, Serialize};
 
-use super::keys::live_sessions;
+use super::cluster_keys::live_sessions;
 use super::lists::salvage_list;
 use super::set::{self, BackupSet};
 use super::source::SourceCluster;

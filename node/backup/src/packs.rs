@@ -168,7 +168,10 @@ impl<'a> PackReader<'a> {
         list: SessionList,
         findings: &mut Findings,
     ) -> Result<Self, Problem> {
-        let keys = KeyFile::read(place, &group.group).await?;
+        let mut keys = KeyFile::read(place, &group.group).await?;
+        if keys.missing_key(set) == MissingKey::Lost {
+            keys.recover(&list).await?;
+        }
         if keys.differs_from_copy && keys.condition.is_intact() {
             console::note(&format!(
                 "one of the two copies of {} is damaged or behind: the next backup renews it",

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::admin::Proof;
 use jiff::Timestamp;
 use model::format::Format;
-use model::id::RegionId;
+use model::id::{RegionId, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::lists::{SessionList, decode_entry};
@@ -103,9 +103,12 @@ pub struct Group {
     pub list: Object,
     /// The packs with its sessions, the oldest first.
     pub packs: Vec<Object>,
+    /// The number of slots whose sessions its oldest packs have. `None` for all of a founding shard. Since format 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pack_slots: Option<u16>,
     /// The [`ContentHash`] of its sessions, in hex.
     pub content: String,
-    /// Its ledgers. Backups of clusters before format 14 have none.
+    /// Its ledgers. Backups of clusters before format 14 have none, nor has a shard that comes from a split.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ledgers: Option<Ledgers>,
 }
@@ -190,7 +193,7 @@ impl BackupSet {
             .chain(self.records.values())
     }
 
-    /// All objects that it needs, but for its table of contents and the keys.
+    /// All objects that it needs, but for its table of contents and the keys. A pack comes once for each shard that uses it.
     pub(crate) fn objects(&self) -> impl Iterator<Item = &Object> {
         let of_groups = self
             .groups
@@ -338,4 +341,9 @@ impl ContentHash {
 pub(crate) fn region_of(group: &str) -> Option<RegionId> {
     let region = group.strip_prefix('r')?.split('-').next()?;
     RegionId::new(region.parse().ok()?)
+}
+
+/// The number of a shard, from its name.
+pub(crate) fn shard_of(group: &str) -> Option<ShardId> {
+    Some(ShardId(group.split_once("-s")?.1.parse().ok()?))
 }

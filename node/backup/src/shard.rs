@@ -3,18 +3,20 @@
 use std::collections::BTreeMap;
 
 use http::Method;
-use model::backup::{Frame, MAX_SELECTED_SESSIONS, content_hash};
+use model::backup::{Frame, content_hash};
 use model::codec::Blob;
 use model::id::{SessionKey, Version};
+use model::placement::SlotRange;
 use model::shard::Location;
-use model::status::GroupStatus;
 
+use super::frames::Frames;
 use super::keys::{KeyChanges, wrapped_key};
 use super::lists::{SessionList, decode_entry, encode_entry, salvage_list};
 use super::packs::{Checksums, checksum, checksums_name};
 use super::set::{ContentHash, Group};
-use super::source::{Frames, SourceCluster};
+use super::source::{Shard, SourceCluster};
 use super::store::{BackupStore, Object};
+use super::walk::Selection;
 use client::Call;
 use environment::exit::{Exit, Problem};
 
@@ -29,7 +31,7 @@ pub(crate) struct ShardReader<'a> {
     place: &'a BackupStore,
     /// The name of the new backup.
     set: &'a str,
-    /// The shard in the last backup.
+    /// The shard in the last backup, or the one from which it was split off since.
     base: Option<(Group, SessionList)>,
     /// The log time of the state, in milliseconds since 1970.
     at: u64,
@@ -47,25 +49,32 @@ pub(crate) struct ShardReader<'a> {
     checksums: Checksums,
     /// The stored packs, the oldest first.
     pub(crate) packs: Vec<Object>,
+    /// As in [`Group::pack_slots`].
+    pack_slots: Option<u16>,
 }
 
 impl<'a> ShardReader<'a> {
-    /// Begins to read a shard, with the last backup as the base, unless its list is damaged.
+    /// Begins to read a shard, with the last backup as the base, unless its list is damaged or is that of another shard
+    /// without a session of this one.
     pub(crate) async fn new(
         place: &'a BackupStore,
         set: &'a str,
+        shard: &Shard,
         base: Option<&Group>,
     ) -> Result<Self, Problem> {
         let base = match base {
             None => None,
             Some(group) => {
                 let (list, condition) = salvage_list(place, &group.list).await?;
-                condition.is_intact().then(|| (group.clone(), list))
+                let is_useful = group.group == shard.name()
+                    || (list.iter()).any(|(key, _)| shard.slots.contains(key.session.slot()));
+                (condition.is_intact() && is_useful).then(|| (group.clone(), list))
             }
         };
         let packs = base.as_ref().map(|(base, _)| base.packs.clone());
         let packs = packs.unwrap_or_default();
         Ok(Self {
+            pack_slots: base.as_ref().and_then(|(base, _)| base.pack_slots),
             base,
             ..Self::with_packs(place, set, packs)
         })
@@ -85,23 +94,24 @@ impl<'a> ShardReader<'a> {
             pack: Vec::new(),
             checksums: Checksums::new(),
             packs,
+            pack_slots: None,
         }
     }
 
     /// Reads the whole shard from a replica, and which sessions have left it since a time in milliseconds. Returns
-    /// whether the last backup has everything that did not change.
+    /// the slots that it had, and whether the last backup has everything that did not change.
     pub(crate) async fn read(
         &mut self,
         source: &SourceCluster<'_>,
-        group: &GroupStatus,
+        shard: &Shard,
         moved_since: Option<u64>,
-    ) -> Result<bool, Problem> {
+    ) -> Result<(SlotRange, bool), Problem> {
         // A later write in the same millisecond is noticed by its version, which the last backup does not have.
         let since = self
             .base
             .as_ref()
             .map(|(base, _)| base.at.saturating_add(1));
-        let path = format!("/admin/v1/backup/{}", group.group);
+        let path = format!("/admin/v1/backup/{}", shard.name());
         let path = match (since, moved_since) {
             (None, None) => path,
             (Some(since), None) => format!("{path}?since={since}"),
@@ -109,25 +119,34 @@ impl<'a> ShardReader<'a> {
                 format!("{path}?since={}&moved={moved}", since.unwrap_or(0))
             }
         };
-        let frames = source.export(group, &Call::new(Method::GET, &path)).await?;
-        self.take(frames, &group.group).await?;
+        let call = Call::new(Method::GET, &path);
+        let (slots, frames) = source.export_sessions(shard, &call).await?;
+        if self.packs.is_empty() {
+            self.pack_slots = (slots != shard.founding_slots()).then_some(slots.width());
+        }
+        self.take(frames, shard.name()).await?;
         let is_known = match moved_since {
             Some(_) => self.new.len() <= MAX_MOVED_IN_SESSIONS,
             None => self.new.is_empty(),
         };
-        Ok(is_known)
+        Ok((slots, is_known))
     }
 
-    /// Reads only these sessions. For those that do not live here, the shard tells what it knows.
+    /// Reads only these sessions, into the packs of `group`. For those that do not live there, the shards tell what they
+    /// know.
     pub(crate) async fn read_only(
         &mut self,
-        source: &SourceCluster<'_>,
-        group: &GroupStatus,
-        sessions: &[SessionKey],
+        mut selection: Selection<'_>,
+        group: &str,
     ) -> Result<(), Problem> {
-        for some in sessions.chunks(MAX_SELECTED_SESSIONS) {
-            let frames = source.export_only(group, some).await?;
-            self.take(frames, &group.group).await?;
+        while let Some(frames) = selection.next_export().await? {
+            let (list, keys) = (
+                std::mem::take(&mut self.list),
+                std::mem::take(&mut self.change.keys),
+            );
+            self.take(frames, group).await?;
+            self.list = list.merge(&self.list);
+            self.change.keys = keys.merge(&self.change.keys);
         }
         Ok(())
     }
@@ -187,6 +206,7 @@ impl<'a> ShardReader<'a> {
                 | Frame::RestoreWebhooks(..)
                 | Frame::RemovedRegion(_)
                 | Frame::Overwrite
+                | Frame::Slots(_)
                 | Frame::ChunkHash(..)
                 | Frame::Ledger(..)
                 | Frame::TenantBeforeLedger(..)
@@ -224,6 +244,7 @@ impl<'a> ShardReader<'a> {
             sessions: 0,
             list: Object::default(),
             packs: self.packs,
+            pack_slots: self.pack_slots,
             content: String::new(),
             ledgers: None,
         };

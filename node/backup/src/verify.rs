@@ -14,7 +14,7 @@ use super::set::{BackupSet, ContentHash};
 use super::source::SourceCluster;
 use super::store::BackupStore;
 use super::tenants::Tenants;
-use super::{check, keys, ledgers, proof};
+use super::{check, cluster_keys, ledgers, proof};
 
 /// The result of a verification.
 #[derive(Debug, Default)]
@@ -156,7 +156,7 @@ impl Opener<'_> {
         };
         let source = SourceCluster::open(servers).await?;
         if source.cluster.cluster == set.cluster {
-            findings.correct_erased(&keys::live_sessions(&source).await?);
+            findings.correct_erased(&cluster_keys::live_sessions(&source).await?);
         }
         Ok(())
     }

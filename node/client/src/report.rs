@@ -6,7 +6,8 @@ use model::status::{ClusterStatus, GroupPlacement, GroupStatus};
 /// The name of the meta group. It is not counted as a group that a node leads.
 const META: &str = "meta";
 
-/// Merges the reports of several nodes. The nodes, the placement and the region are those of the first report.
+/// Merges the reports of several nodes. The nodes, the placement and the region are those of the first report. A region
+/// that has more shards in a later report is taken from there.
 pub(crate) fn merge(reports: Vec<ClusterStatus>) -> ClusterStatus {
     let mut reports = reports.into_iter();
     let mut whole = reports.next().unwrap_or_default();
@@ -22,6 +23,14 @@ pub(crate) fn merge(reports: Vec<ClusterStatus>) -> ClusterStatus {
             if let Some(known) = report.nodes.iter().find(|other| other.id == node.id) {
                 node.version.clone_from(&known.version);
                 node.newest_format = known.newest_format;
+            }
+        }
+        for region in &mut whole.regions {
+            let mut known = report.regions.iter();
+            if let Some(newer) =
+                known.find(|it| it.region == region.region && it.shards > region.shards)
+            {
+                region.clone_from(newer);
             }
         }
         if whole.placement.is_empty() {
@@ -75,7 +84,7 @@ fn is_better(new: &GroupStatus, from: u64, old: &GroupStatus, reporter: u64) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::status::NodeStatus;
+    use model::status::{NodeStatus, RegionStatus};
 
     fn report(node: u64, term: u64, leader: Option<u64>) -> ClusterStatus {
         let group = GroupStatus {
@@ -106,6 +115,18 @@ mod tests {
             (whole.format, whole.nodes[1].version.as_str()),
             (6, "0.2.0")
         );
+    }
+
+    #[test]
+    fn a_region_has_the_most_shards_that_any_node_knows_of() {
+        let reports = [(1, 3), (2, 5), (3, 4)].map(|(node, shards)| ClusterStatus {
+            regions: vec![RegionStatus {
+                shards,
+                ..RegionStatus::default()
+            }],
+            ..report(node, 1, None)
+        });
+        assert_eq!(merge(reports.to_vec()).regions[0].shards, 5);
     }
 
     #[test]

@@ -17,6 +17,7 @@ use crate::codec::{self, Blob, CodecError};
 use crate::id::{ChunkId, RegionId, SessionId, SessionKey, TenantId, Version};
 use crate::limits::MAX_VALUE_BYTES;
 use crate::meta::history::BillingStart;
+use crate::placement::SlotRange;
 use crate::shard::webhooks::WebhookBackup;
 use crate::shard::{
     Body, DeltaBase, LedgerOrigin, LedgerPart, LedgerPosition, Location, SessionTransfer,
@@ -30,7 +31,7 @@ const PREFIX: usize = 4;
 /// One item of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Frame {
-    /// The log time of the exported state. It is a shard's first frame.
+    /// The log time of the exported state. It is a shard's first frame, unless [`Frame::Slots`] comes before it.
     LogTime(UnixMillis),
     /// A chunk of a session's body.
     Chunk(TenantId, SessionId, ChunkId, Blob),
@@ -69,6 +70,9 @@ pub enum Frame {
     RemovedRegion(RegionId),
     /// For a restore: the sessions of this request also replace later writes and deletions. Since format 15.
     Overwrite,
+    /// The slots whose sessions the export has. It is the first frame of a shard that was split or comes from a split;
+    /// any other has the slots with which it was founded. No backup stores it. Since format 15.
+    Slots(SlotRange),
 }
 
 /// How a cluster's session differs from the one in a backup.
@@ -136,7 +140,7 @@ pub struct ExportRequest {
     /// Also [`Frame::Located`] for each session that left the shard at this log time or later.
     pub moved_since: Option<UnixMillis>,
     /// Only these sessions, at most [`MAX_SELECTED_SESSIONS`], and [`Frame::Located`] for each that does not live in
-    /// the shard.
+    /// the shard. Those outside [`Frame::Slots`] are left out.
     pub only: Option<Vec<SessionKey>>,
     /// No sessions, but the shard's ledgers, each after the position that an earlier backup has. The export is refused
     /// if a ledger does not have its position.
@@ -172,6 +176,7 @@ impl Frame {
             | Self::ApiKey(..)
             | Self::End(_)
             | Self::Overwrite
+            | Self::Slots(_)
             | Self::RemovedRegion(_)
             | Self::NameKey(..)
             | Self::Located(..)

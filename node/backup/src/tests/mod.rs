@@ -1,4 +1,4 @@
-//! Tests of backups with a simulated cluster of two shards in two regions, which can change between two requests.
+//! Tests of backups with a simulated cluster of two regions with one shard each, which can change between two requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +30,9 @@ use client::Http;
 
 mod damage;
 mod keys_and_names;
+mod moves;
 mod owners;
+mod splits;
 mod upkeep;
 
 const TENANT: TenantId = TenantId(7);
@@ -77,6 +79,8 @@ pub(super) struct World {
     format: u16,
     /// Fixed answers, by method and path.
     answers: BTreeMap<String, Vec<u8>>,
+    /// The splits of the first region.
+    splits: splits::Splits,
 }
 
 impl World {
@@ -131,7 +135,7 @@ impl World {
             .next()
             .and_then(|it| it.strip_prefix("since="));
         let since = since.map_or(0, |it| it.parse().expect("a number"));
-        let shard = match path.strip_prefix("/admin/v1/")? {
+        let (shard, slots) = match path.strip_prefix("/admin/v1/")? {
             "backup/meta" => {
                 Frame::Tenant(Box::new(self.tenant.clone().unwrap_or_else(tenant))).write(&mut out);
                 if self.has_api_key {
@@ -154,10 +158,12 @@ impl World {
                 }
                 return Some(json!({"restored": count}).to_string().into());
             }
-            "backup/r0-s0" => 0,
-            "backup/r1-s0" => 1,
-            _ => return None,
+            "backup/r1-s0" => (1, None),
+            other => (0, self.splits.exported(other.strip_prefix("backup/")?)?),
         };
+        if let Some(slots) = slots {
+            Frame::Slots(slots).write(&mut out);
+        }
         Frame::LogTime(UnixMillis(1_000_000)).write(&mut out);
         let all: Vec<SessionKey> = match *method {
             Method::GET if self.is_old && query.contains("moved") => return None,
@@ -172,6 +178,7 @@ impl World {
             }
         };
         all.into_iter()
+            .filter(|key| slots.is_none_or(|slots| slots.contains(key.session.slot())))
             .for_each(|key| self.frames(shard, key, since, &mut out));
         Frame::End(0).write(&mut out);
         Some(out)
@@ -240,7 +247,7 @@ fn tenant() -> Tenant {
     }
 }
 
-fn status(world: &World, address: &str) -> ClusterStatus {
+fn status(world: &mut World, address: &str) -> ClusterStatus {
     let shards = [0, 1].map(|number| GroupStatus {
         group: format!("r{number}-s0"),
         leader: Some(1),
@@ -255,7 +262,7 @@ fn status(world: &World, address: &str) -> ClusterStatus {
         shards: 1,
         ..RegionStatus::default()
     });
-    ClusterStatus {
+    let mut status = ClusterStatus {
         cluster: world.id.clone(),
         format: world.format,
         node: 1,
@@ -267,7 +274,9 @@ fn status(world: &World, address: &str) -> ClusterStatus {
         }],
         groups: shards.to_vec(),
         ..ClusterStatus::default()
-    }
+    };
+    world.splits.report(&mut status);
+    status
 }
 
 /// The simulated cluster. It has a single node.
@@ -377,7 +386,7 @@ async fn serve(stream: TcpStream, address: &str, world: &Mutex<World>) {
         let mut world = world.lock();
         world.requests.push(format!("{method} {path}"));
         let answer = match path.as_str() {
-            "/admin/v1/cluster" => serde_json::to_vec(&status(&world, address)).ok(),
+            "/admin/v1/cluster" => serde_json::to_vec(&status(&mut world, address)).ok(),
             path => world.answer(&method, path, &body),
         };
         let is_due = |(of, _): &Event| path.starts_with(of);
@@ -406,63 +415,6 @@ pub(super) fn folder() -> (tempfile::TempDir, BackupStore) {
     let folder = tempfile::tempdir().expect("a folder");
     let place = BackupStore::open(folder.path().to_str().expect("a path")).expect("a place");
     (folder, place)
-}
-
-#[tokio::test]
-async fn a_session_that_moves_to_a_shard_that_was_read_already_is_in_the_backup() {
-    let (cluster, (_folder, place)) = (Server::start(40).await, folder());
-    let all_to_the_first = |world: &mut World| {
-        (0..40)
-            .filter(|it| it % 2 == 1)
-            .for_each(|number| world.moves(session(number), 0));
-    };
-    cluster.after("/admin/v1/backup/r0-s0", all_to_the_first);
-    let set = cluster.back_up(&place).await;
-    assert_eq!(cluster.restore(&place, &set).await, cluster.now());
-    // The next backup finds the sessions where they are, and stores nothing again.
-    cluster.world.lock().requests.clear();
-    let next = cluster.back_up(&place).await;
-    assert_eq!((next.content(), next.missing), (set.content(), 0));
-    let requests = std::mem::take(&mut cluster.world.lock().requests);
-    let is_of_one = |request: &String| request.starts_with("POST /admin/v1/backup/r");
-    assert!(!requests.iter().any(is_of_one), "{requests:?}");
-    assert_eq!(cluster.restore(&place, &next).await, cluster.now());
-}
-
-#[tokio::test]
-async fn of_a_session_that_moved_and_was_written_the_newest_version_is_restored() {
-    let (cluster, (_folder, place)) = (Server::start(40).await, folder());
-    let all_to_the_second = |world: &mut World| {
-        for number in (0..40).filter(|it| it % 2 == 0) {
-            world.moves(session(number), 1);
-            world.writes(session(number));
-        }
-    };
-    cluster.after("/admin/v1/backup/r0-s0", all_to_the_second);
-    let set = cluster.back_up(&place).await;
-    let sessions: u64 = set.groups.iter().map(|group| group.sessions).sum();
-    assert_eq!(sessions, 40, "each counts once");
-    assert_eq!(cluster.restore(&place, &set).await, cluster.now());
-}
-
-#[tokio::test]
-async fn a_session_that_moves_again_during_the_search_is_found() {
-    let (cluster, (_folder, place)) = (Server::start(2).await, folder());
-    let to = |shard| move |world: &mut World| world.moves(session(1), shard);
-    cluster.after("/admin/v1/backup/r0-s0", to(0));
-    // The session moves away just before it is read, and then returns.
-    cluster.after("/admin/v1/backup/r1-s0", to(1));
-    cluster.after("/admin/v1/backup/r0-s0", to(0));
-    let set = cluster.back_up(&place).await;
-    assert_eq!(cluster.restore(&place, &set).await, cluster.now());
-}
-
-#[tokio::test]
-async fn nodes_of_released_versions_are_backed_up_as_before() {
-    let (cluster, (_folder, place)) = (Server::start(4).await, folder());
-    cluster.world.lock().is_old = true;
-    let set = cluster.back_up(&place).await;
-    assert_eq!(cluster.restore(&place, &set).await, cluster.now());
 }
 
 /// Another process runs `pspd backup forget` after the shard was read and before its keys are stored.

@@ -6,6 +6,8 @@
 //! Shards are exported one after another, and sessions move between them meanwhile. So an export also names the new
 //! regions of sessions that left its shard since a given time ([`ExportRequest::moved_since`]). The backup then asks
 //! these regions for these sessions alone ([`ExportRequest::only`]).
+//!
+//! Shards also split meanwhile. So an export names the slots of its state, and the backup continues after them.
 
 use std::sync::Arc;
 
@@ -16,6 +18,7 @@ use model::backup::{ExportRequest, Frame};
 use model::codec::{self, Blob};
 use model::id::{GroupId, SessionKey, TenantId};
 use model::meta::tenants;
+use model::shard::split::SplitState;
 use model::shard::{self, Live, Location, Moved, Record, ShardHead, TenantKeys};
 use model::state::{Key, StateError, StateRead as _};
 use model::tenant::key::MAX_ALL_KEYS;
@@ -316,7 +319,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// A piece without sessions. The first one of an export begins with the shard's log time.
+    /// A piece without sessions. The first one of an export begins with the shard's slots and log time.
     fn piece(&self, next: Next, is_first: bool) -> Result<Piece, ContentError> {
         let mut piece = Piece {
             bytes: Vec::with_capacity(PIECE_BYTES + PIECE_BYTES / 4),
@@ -324,6 +327,9 @@ impl Reader {
             sessions: 0,
         };
         if is_first {
+            if let Some(slots) = SplitState::load(&self.view)?.slots {
+                Frame::Slots(slots).write(&mut piece.bytes);
+            }
             Frame::LogTime(ShardHead::load(&self.view)?.log_time).write(&mut piece.bytes);
         }
         Ok(piece)
@@ -359,10 +365,14 @@ impl Reader {
     /// location.
     fn only(mut self, all: &[SessionKey], from: usize) -> Result<Piece, ContentError> {
         let mut piece = self.piece(Next::Over, from == 0)?;
+        let own = SplitState::load(&self.view)?.slots;
         for (place, key) in all.iter().enumerate().skip(from) {
             if piece.bytes.len() >= PIECE_BYTES {
                 piece.next = Next::Selected(place);
                 break;
+            }
+            if own.is_some_and(|own| !own.contains(key.session.slot())) {
+                continue;
             }
             match Record::load(&self.view, key.tenant, key.session)? {
                 Some(record @ (Record::Live(_) | Record::Erased(_))) => {

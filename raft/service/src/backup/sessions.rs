@@ -12,7 +12,7 @@ use interface::{Failure, Refused};
 use model::backup::{Comparison, Frame};
 use model::codec::Blob;
 use model::format::Format;
-use model::id::{ChunkId, GroupId, RegionId, SessionKey, TenantId};
+use model::id::{ChunkId, GroupId, RegionId, SessionKey, Slot, TenantId};
 use model::name::SessionName;
 use model::shard::records::RecordStep;
 use model::shard::{
@@ -136,21 +136,8 @@ impl Backups {
         // A body comes after the chunks that it refers to.
         stream::iter(batch.chunks)
             .map(Ok)
-            .try_for_each_concurrent(CONCURRENT_COMMANDS, |(key, chunk, data)| async move {
-                let ((home, holding), tenant) = (self.find(key).await?, key.tenant);
-                if holding != Holding::Erased {
-                    self.propose(
-                        key,
-                        home,
-                        Command::PutChunk {
-                            tenant,
-                            chunk,
-                            data,
-                        },
-                    )
-                    .await?;
-                }
-                Ok::<_, TryError>(())
+            .try_for_each_concurrent(CONCURRENT_COMMANDS, |(key, chunk, data)| {
+                Box::pin(self.restore_chunk(key, chunk, data))
             })
             .await?;
         let changed: Vec<u64> = stream::iter(sessions)
@@ -158,6 +145,35 @@ impl Backups {
             .try_collect()
             .await?;
         Ok(changed.iter().sum())
+    }
+
+    /// Stores a chunk in its session's shard. A shard also takes one after it has given the session's slot away, and the
+    /// session may come in a later request. So the chunk counts as stored only if the shard still has the slot afterwards:
+    /// any later child then inherits it.
+    async fn restore_chunk(
+        &self,
+        key: SessionKey,
+        chunk: ChunkId,
+        data: Blob,
+    ) -> Result<(), TryError> {
+        let mut stored_in = None;
+        for _ in 0..MAX_HOPS {
+            let (home, holding) = self.find(key).await?;
+            if holding == Holding::Erased {
+                return Ok(());
+            }
+            let group = self.group(key, home)?;
+            if stored_in.replace(group) == Some(group) {
+                return Ok(());
+            }
+            let put = Command::PutChunk {
+                tenant: key.tenant,
+                chunk,
+                data: data.clone(),
+            };
+            self.propose(key, home, put).await?;
+        }
+        Err(TryError::NotReady(NotReadyReason::Moving))
     }
 
     async fn restore_session(
@@ -379,6 +395,10 @@ impl GroupQuery for HoldingQuery {
     const NUMBER: u8 = 83;
     type Answer = Holding;
     type Part = LocalNode;
+
+    fn slot(&self) -> Option<Slot> {
+        Some(self.0.session.slot())
+    }
 
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Holding, TryError> {
         Ok(Holding::load(&at.view, self.0)?)

@@ -1,11 +1,12 @@
-//! What shards export for a backup while sessions move.
+//! What shards export for a backup while sessions move and shards split.
 
 use document::sharing::SiteChange;
 use interface::ShareOp;
 use model::backup::{ExportRequest, Frame};
 use model::id::{RegionId, SessionKey};
-use model::placement;
-use model::shard::Location;
+use model::placement::{ShardTable, SlotRange};
+use model::shard::{Location, ShardHead};
+use model::state::{Key, StateWrite as _};
 use model::time::UnixMillis;
 
 use super::*;
@@ -19,8 +20,8 @@ async fn exported(
     request: ExportRequest,
 ) -> Vec<Frame> {
     let service = regions.service(region);
-    let shards = placement::group_in_region(session, region, 3);
-    let mut export = service.export(shards, request).await.unwrap();
+    let group = ShardTable::new(3).group_of(session, region);
+    let mut export = service.export(group, request).await.unwrap();
     let mut bytes = Vec::new();
     while let Some(mut piece) = export.next_piece().await.unwrap() {
         bytes.append(&mut piece);
@@ -114,4 +115,50 @@ async fn an_incremental_export_has_a_report_from_the_millisecond_of_the_last_bac
         matches!(later.as_slice(), [Frame::Unchanged(..)]),
         "{later:?}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_export_after_a_split_names_its_slots_and_says_nothing_of_other_sessions() {
+    let regions = FakeRegions::new([1.0; 3]);
+    let [kept, given] =
+        [5, 5000].map(|slot| SessionId::new(EU, Slot::wrapping(slot), secret::random()));
+    for session in [kept, given] {
+        let request = write_request(
+            &*regions.clock,
+            TENANT,
+            session,
+            WriteOp::Create(blob("{}")),
+        );
+        regions.service(EU).write(request, &NoPermit).await.unwrap();
+    }
+    let both = || ExportRequest {
+        only: Some(
+            [kept, given]
+                .map(|session| SessionKey::new(TENANT, session))
+                .into(),
+        ),
+        ..ExportRequest::default()
+    };
+    let before = exported(&regions, EU, kept, both()).await;
+    assert!(
+        matches!(before.as_slice(), [Frame::Session(..), Frame::Session(..)]),
+        "{before:?}"
+    );
+
+    let slots = SlotRange {
+        first: 0,
+        end: 2731,
+    };
+    regions.damage(EU, |state| {
+        let mut head = ShardHead::load(state).unwrap();
+        head.split.slots = Some(slots);
+        state.put(Key::Head, model::codec::encode(&head));
+    });
+    let after = exported(&regions, EU, kept, both()).await;
+    let [Frame::Slots(named), Frame::Session(TENANT, of, _)] = after.as_slice() else {
+        panic!("{after:?}")
+    };
+    assert_eq!((*named, *of), (slots, kept));
+    let whole = exported(&regions, EU, kept, ExportRequest::default()).await;
+    assert_eq!(whole.first(), Some(&Frame::Slots(slots)));
 }
