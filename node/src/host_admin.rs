@@ -116,6 +116,11 @@ impl AdminApi for HostAdmin {
         changed.map_err(join_error)
     }
 
+    async fn set_shards(&self, region: RegionId, shards: u16) -> Result<(), AdminError> {
+        let changed = self.host.set_region_shards(region, shards).await;
+        changed.map_err(join_error)
+    }
+
     async fn write_audit_record(&self, what: &str, on: &str) {
         let act = AuditEvent {
             id: rand::random(),

@@ -118,6 +118,29 @@ pub struct ReplicasChanged {
     pub nodes: usize,
 }
 
+/// The number of shards that a region should have.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShardsInput {
+    /// The region's name. It may be left out in a cluster of one region.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub region: Option<String>,
+    /// From its present number to 256.
+    #[schema(minimum = 1, maximum = 256)]
+    pub shards: u16,
+}
+
+/// A region after its wanted number of shards was set. The shards are split afterwards, one at a time.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ShardsChanged {
+    /// The region's name.
+    pub region: String,
+    /// The number of shards that it has.
+    pub shards: u16,
+    /// The number up to which it splits.
+    pub wanted_shards: u16,
+}
+
 /// A new token with which nodes can join the cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 // Members without a value are left out, because older nodes refuse members that they do not know.

@@ -5,7 +5,7 @@
 use api::admin::{
     BackupInput, Checked, CompactStatus, JoinToken, JoinTokenInput, Liveness, MasterKeyInput,
     NodeChanged, Proof, ProofInput, Readiness, ReplicasChanged, ReplicasInput, Restored,
-    ScrubStatus, Upgraded,
+    ScrubStatus, ShardsChanged, ShardsInput, Upgraded,
 };
 use api::backups::{BackupStatus, Compared};
 use api::credentials::{ClusterCredentials, JoinTokens, ListedJoinToken};
@@ -203,6 +203,8 @@ pub const ADMIN_ROUTES: &[AdminRoute] = rows! {
         .body(json::<RegionRequest>).ok(json::<RegionsReport>);
     POST "/admin/v1/regions/replicas" Node setReplicas "Sets the number of replicas of a region's shards."
         .body(json::<ReplicasInput>).ok(json::<ReplicasChanged>);
+    POST "/admin/v1/regions/shards" Node setShards "Has a region split its shards until it has so many."
+        .body(json::<ShardsInput>).ok(json::<ShardsChanged>);
     GET "/admin/v1/master-key" Node showMasterKeys "Lists this node's master keys, and what each encrypts."
         .ok(json::<MasterKeyStatus>);
     POST "/admin/v1/master-key" Node useMasterKey "Encrypts the tenants' keys with another master key."

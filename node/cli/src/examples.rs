@@ -56,6 +56,8 @@ pspd cluster status --admin http://10.0.0.1:7400 -o json
 pspd cluster scale
 pspd cluster scale --admin http://10.0.0.1:7400 -o json
 pspd cluster status --check
+pspd cluster shards 24 --wait
+pspd cluster shards 12 --region us
 pspd cluster credentials
 pspd cluster upgrade
 pspd region status

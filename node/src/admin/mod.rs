@@ -32,6 +32,7 @@ use crate::scale::ScaleStatus;
 
 mod membership;
 mod replicas;
+mod shards;
 
 pub(crate) use membership::TokenTerms;
 
@@ -73,6 +74,9 @@ pub(crate) trait AdminApi: Send + Sync {
 
     /// Sets the number of replicas of a region's groups.
     async fn set_replicas(&self, region: RegionId, replicas: u16) -> Result<(), AdminError>;
+
+    /// Has a region split until it has so many shards.
+    async fn set_shards(&self, region: RegionId, shards: u16) -> Result<(), AdminError>;
 
     /// The autoscaler's present decision for this node's region.
     async fn scale(&self) -> Result<ScaleStatus, AdminError>;
@@ -206,6 +210,7 @@ impl Hooks {
                 json_reply(200, &store.compare_backup(request.body).await?)
             }
             ("regions/replicas", &Method::POST, _) => replicas::set(&**store, &request.body).await,
+            ("regions/shards", &Method::POST, _) => shards::set(&**store, &request.body).await,
             ("master-key", &Method::POST, _) => {
                 let wanted: MasterKeyInput =
                     serde_json::from_slice(&request.body).map_err(|_json| {
@@ -356,7 +361,10 @@ impl AdminHooks for Hooks {
         let grants =
             method == Method::POST && matches!(path.as_str(), "join-tokens" | "master-key");
         // Changes of regions write their own audit record, with the region and the act.
-        let is_audited = matches!(path.as_str(), "regions" | "regions/replicas");
+        let is_audited = matches!(
+            path.as_str(),
+            "regions" | "regions/replicas" | "regions/shards"
+        );
         let store = self.store.get();
         if let Some(store) = store.filter(|_| grants) {
             store.write_audit_record("admin", &act).await;

@@ -11,6 +11,8 @@ use environment::clock::SystemClock;
 struct Fake {
     /// Whether another request reads the state.
     reading: bool,
+    /// The names of the regions.
+    regions: Vec<&'static str>,
     /// The records in the audit log.
     notes: Arc<Mutex<Vec<String>>>,
 }
@@ -18,8 +20,14 @@ struct Fake {
 #[async_trait]
 impl AdminApi for Fake {
     fn status(&self) -> ClusterStatus {
+        let region = |(region, name): (u16, &&str)| model::status::RegionStatus {
+            region,
+            name: (*name).to_owned(),
+            ..Default::default()
+        };
         ClusterStatus {
             node: 7,
+            regions: (0..).zip(&self.regions).map(region).collect(),
             ..ClusterStatus::default()
         }
     }
@@ -41,6 +49,10 @@ impl AdminApi for Fake {
     }
 
     async fn set_replicas(&self, _: RegionId, _: u16) -> Result<(), AdminError> {
+        Ok(())
+    }
+
+    async fn set_shards(&self, _: RegionId, _: u16) -> Result<(), AdminError> {
         Ok(())
     }
 
@@ -280,4 +292,30 @@ async fn a_refused_join_token_is_audited_as_failed() {
     ask(&hooks, Method::POST, "join-tokens", r#"{"minutes":0}"#).await;
     let refused = ["admin", "admin failed"].map(|what| format!("{what}: POST join-tokens"));
     assert_eq!(notes.lock()[1..], refused);
+}
+
+#[tokio::test]
+async fn more_shards_are_audited_and_need_a_name_if_there_are_several_regions() {
+    for (regions, body, audited) in [
+        (vec!["eu"], r#"{"shards":24}"#, Some("eu")),
+        (vec!["eu", "us"], r#"{"shards":24}"#, None),
+        (
+            vec!["eu", "us"],
+            r#"{"shards":24,"region":"us"}"#,
+            Some("us"),
+        ),
+        (vec!["eu"], r#"{"shards":24,"region":"us"}"#, None),
+    ] {
+        let hooks = Hooks::new(Registry::install(&SystemClock).unwrap());
+        let fake = Fake {
+            regions,
+            ..Fake::default()
+        };
+        let notes = Arc::clone(&fake.notes);
+        hooks.attach(Box::new(fake));
+        let (status, text) = ask(&hooks, Method::POST, "regions/shards", body).await;
+        assert_eq!(status, audited.map_or(400, |_| 200), "{text}");
+        let expected = audited.map(|region| format!("region.shards: {region}: 24"));
+        assert_eq!(*notes.lock(), expected.as_slice());
+    }
 }

@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::scale::{Cause, Decision, Edges, Nodes, Pace, Policy, decide_edges, decide_nodes};
+use model::scale::{
+    Cause, Decision, Edges, Nodes, Pace, Policy, decide_edges, decide_nodes, shards_for,
+};
 use tokio::time::Instant;
 
 use super::provider::{Membership, Provider};
@@ -224,6 +226,25 @@ impl Decider {
             step,
             decide_edges(&self.policy, &edges, &mut self.edges.pace, now),
         )
+    }
+
+    /// Has the region split until each node of the last decision has a shard to lead. New nodes start meanwhile. After a
+    /// failure, the next decision that finds the nodes overloaded asks again.
+    pub(super) async fn ask_for_shards(&self, survey: &Survey, cluster: &dyn Membership) {
+        let has_provider = self.config.provider != ProviderKind::None;
+        let needed =
+            |decision| shards_for(decision, &survey.nodes, survey.founded_shards, has_provider);
+        let needed = self.nodes.decision.as_ref().and_then(needed);
+        let Some(shards) = needed.filter(|shards| *shards > survey.wanted_shards) else {
+            return;
+        };
+        match cluster.split(survey.region_number, shards).await {
+            Ok(()) => tracing::info!(shards, "the autoscaler asks for more shards"),
+            Err(reason) => {
+                tracing::warn!(of = "shards", reason, "a scaling step failed");
+                metrics::counter!(crate::metrics::SCALE_STEPS_FAILED).increment(1);
+            }
+        }
     }
 
     /// Takes one step of what [`Self::decide`] has decided for this survey. After a call, the survey is too old for a

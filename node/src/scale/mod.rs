@@ -71,7 +71,7 @@ pub(crate) async fn run(config: Config, host: Arc<Host>, registry: Registry) {
     // A provider may take minutes, and the node's own load must stay fresh meanwhile.
     tokio::join!(
         measure(&config, &publisher, &registry),
-        Box::pin(decide(&config.scale, &publisher))
+        Box::pin(decide(&config.scale, config.cluster.auto_split, &publisher))
     );
 }
 
@@ -107,7 +107,7 @@ async fn measure(config: &Config, publisher: &Publisher, registry: &Registry) {
     }
 }
 
-async fn decide(config: &ScaleConfig, publisher: &Publisher) {
+async fn decide(config: &ScaleConfig, auto_split: bool, publisher: &Publisher) {
     let (host, mut ticks) = (&*publisher.host, ticks(config));
     let provider = provider::of(config);
     metrics::counter!(SCALE_STEPS_FAILED).increment(0);
@@ -131,9 +131,11 @@ async fn decide(config: &ScaleConfig, publisher: &Publisher) {
             show(None);
             continue;
         };
-        let survey = Survey::new(&host.status(), &loads);
+        let mut survey = Survey::new(&host.status(), &loads);
+        survey.nodes.may_split &= auto_split;
         let decider = decider.get_or_insert_with(|| Decider::new(config));
         show(Some(decider.decide(&survey)));
+        decider.ask_for_shards(&survey, host).await;
         if let Some(provider) = &provider {
             decider.act(&survey, &**provider, host).await;
         }

@@ -2,7 +2,7 @@
 //! them. Each call can be repeated, ends within a time limit, and fails with a text for the operator.
 
 use async_trait::async_trait;
-use model::id::NodeId;
+use model::id::{NodeId, RegionId};
 use model::status::NodeStatus;
 use raft::host::Host;
 
@@ -36,7 +36,7 @@ pub(super) fn of(config: &ScaleConfig) -> Option<Box<dyn Provider>> {
     }
 }
 
-/// The changes of the cluster that a step down needs.
+/// The changes of the cluster that steps need.
 #[async_trait]
 pub(super) trait Membership: Send + Sync {
     /// Begins to drain a node, and marks it as the autoscaler's.
@@ -47,6 +47,9 @@ pub(super) trait Membership: Send + Sync {
 
     /// Removes a node from the cluster.
     async fn dismiss(&self, node: u64) -> Result<(), String>;
+
+    /// Has a region split until it has so many shards.
+    async fn split(&self, region: u16, shards: u16) -> Result<(), String>;
 }
 
 #[async_trait]
@@ -64,5 +67,11 @@ impl Membership for Host {
     async fn dismiss(&self, node: u64) -> Result<(), String> {
         let removed = self.remove(NodeId(node), false).await;
         removed.map_err(|error| format!("cannot remove node {node}: {}", chain(&error)))
+    }
+
+    async fn split(&self, region: u16, shards: u16) -> Result<(), String> {
+        let region = RegionId::new(region).ok_or("the region has an invalid number")?;
+        let asked = self.set_region_shards(region, shards).await;
+        asked.map_err(|error| format!("cannot ask for {shards} shards: {}", chain(&error)))
     }
 }

@@ -19,6 +19,12 @@ pub(super) struct Survey {
     pub(super) taken: Option<Instant>,
     /// The region's name.
     pub(super) region: String,
+    /// The region's number.
+    pub(super) region_number: u16,
+    /// The number of shards with which it was founded.
+    pub(super) founded_shards: u16,
+    /// The number of shards up to which it splits anyway.
+    pub(super) wanted_shards: u16,
     /// The nodes that store sessions, without `lost` and `retiring`.
     pub(super) in_service: Vec<NodeStatus>,
     /// Nodes that are lost, and whose replicas have been replaced.
@@ -53,11 +59,14 @@ impl Survey {
             };
             groups.iter().filter(holds).count()
         };
-        let region = status.regions.iter().find(|it| it.region == status.region);
+        let region = status.own_region();
         let mut survey = Self {
             decider: status.node,
             taken: Some(Instant::now()),
             region: region.map(|it| it.name.clone()).unwrap_or_default(),
+            region_number: status.region,
+            founded_shards: region.map_or(0, |it| it.founded_shards),
+            wanted_shards: region.map_or(0, |it| it.wanted_shards),
             ..Self::default()
         };
         let mut edges = Vec::new();
@@ -93,6 +102,7 @@ impl Survey {
             usage: stores.iter().filter_map(reported).map(usage).collect(),
             voters: count(voters.unwrap_or(0)),
             shards: status.shards.into(),
+            may_split: status.format >= Format::SPLITS.0,
             fault: (survey.failure.clone())
                 .or_else(|| change(status, stores, &groups))
                 .or_else(|| missing_report(stores, loads)),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use model::id::{NodeId, RegionId};
 use model::meta::{NodeAddress, RegionRecord};
+use model::rebalance::splits::SplitLimits;
 use model::time::Clock;
 use raft::error::{Fatal, StartError};
 use raft::host::{AttachedService, FirstNodes, Host, HostConfig, ScrubPace, Tuning};
@@ -98,6 +99,10 @@ fn tuning(config: &Config) -> Tuning {
     tuning.replace_after = cluster.replace_after.0;
     tuning.remove_edges_after = cluster.remove_edges_after.map(|after| after.0);
     tuning.copy_rate = cluster.copy_rate.0;
+    tuning.split_limits = cluster.auto_split.then(|| SplitLimits {
+        stored_bytes: cluster.split_size.0,
+        ..SplitLimits::default()
+    });
     tuning
 }
 

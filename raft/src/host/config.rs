@@ -8,6 +8,7 @@ use std::time::Duration;
 use model::format::Format;
 use model::id::{NodeId, RegionId};
 use model::meta::{NodeAddress, RegionRecord};
+use model::rebalance::splits::SplitLimits;
 use storage::db::StateConfig;
 use storage::disk::{Disk, RealDisk};
 use storage::state::StateEngine;
@@ -90,6 +91,8 @@ pub struct Tuning {
     pub copy_rate: u64,
     /// Over how long the load of the groups is measured before it may move replicas or leaderships.
     pub load_window: Duration,
+    /// The load above which a shard is split, while this node leads the meta group. `None`: only wanted splits begin.
+    pub split_limits: Option<SplitLimits>,
     /// How long a start waits after the transport is started and before the groups are opened. On simulated disks,
     /// opening them takes no time.
     #[cfg(any(test, feature = "testing"))]
@@ -116,6 +119,7 @@ impl Default for Tuning {
             remove_edges_after: None,
             copy_rate: 64 << 20,
             load_window: Duration::from_mins(5),
+            split_limits: Some(SplitLimits::default()),
             #[cfg(any(test, feature = "testing"))]
             startup_delay: Duration::ZERO,
         }

@@ -22,11 +22,16 @@ use super::links::Links;
 use super::local_node::LocalNode;
 use super::peers::PeerTable;
 use super::replicas::Replicas;
+use crate::blocking::blocking;
+use crate::group::view_of;
+use crate::metrics::Contents;
 use crate::transport::{Call, Lane};
 use crate::{kinds, space};
 
 /// How long a node has to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a node has to add up the counters of its shards.
+const SIZES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a node reports.
 #[derive(Clone, Debug, Encode, Decode)]
@@ -112,6 +117,51 @@ impl LoadReports {
         let nodes = self.peers.recently_answering().into_iter();
         let asked: Vec<_> = nodes.filter(|node| wanted(*node)).map(ask).collect();
         join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    /// The bytes that the groups store which this node leads. It is the answer to [`kinds::SHARD_SIZES`].
+    pub(super) async fn own_sizes(&self) -> BTreeMap<GroupId, u64> {
+        let mut sizes = BTreeMap::new();
+        for opened in self.replicas.replicas_in_turn() {
+            let (replica, group) = (&opened.replica, opened.replica.parts.group);
+            if matches!(group, GroupId::Shard(..))
+                && replica.role().is_ready_leader
+                && let Ok(view) = view_of(replica)
+                && let Ok(Ok(contents)) = blocking(move || Contents::read(&view)).await
+            {
+                sizes.insert(group, contents.bytes());
+            }
+        }
+        sizes
+    }
+
+    /// The bytes that the shards store. A shard is missing if its leader does not answer.
+    pub(super) async fn sizes(&self) -> BTreeMap<GroupId, u64> {
+        let ask = |node: NodeId| async move {
+            if node == self.node.me {
+                return Some(self.own_sizes().await);
+            }
+            let call = Call {
+                lane: Lane::Data,
+                kind: kinds::SHARD_SIZES,
+                group: GroupId::Meta,
+                body: Bytes::new(),
+                timeout: SIZES_TIMEOUT,
+            };
+            let answer = self.links.transport().peer(node).call(call).await.ok()?;
+            codec::decode(&answer).ok()
+        };
+        let nodes = self.peers.recently_answering().into_iter();
+        let asked: Vec<_> = nodes
+            .filter(|node| !self.cluster.is_edge(*node))
+            .map(ask)
+            .collect();
+        join_all(asked)
+            .await
+            .into_iter()
+            .flatten()
+            .flatten()
+            .collect()
     }
 
     /// Sets what this node tells others of itself.

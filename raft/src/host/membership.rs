@@ -1,12 +1,12 @@
-//! The operations of [`Host`] that admit nodes to the cluster, drain them and remove them, and that set the number of
-//! replicas.
+//! The operations of [`Host`] that admit nodes to the cluster, drain them and remove them, and that set the numbers of
+//! replicas and shards.
 
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use model::id::{NodeId, RegionId};
-use model::meta::{MetaCommand, NodePhase};
-use model::placement::directory_group;
+use model::meta::{MetaCommand, NodePhase, SplitCommand};
+use model::placement::{MAX_SHARDS, directory_group};
 
 use super::change_error::ClusterChangeError;
 use super::running::Host;
@@ -77,6 +77,29 @@ impl Host {
     ) -> BoxFuture<'_, Result<(), ClusterChangeError>> {
         Box::pin(async move {
             let command = MetaCommand::SetRegionReplicas { region, replicas };
+            self.parts.meta_changes.propose(command).await.map(drop)
+        })
+    }
+
+    /// Has a region split until it has so many shards. Its present number cancels the splits that have not begun.
+    ///
+    /// # Errors
+    /// When the number is below the present one or above [`MAX_SHARDS`], or the meta group does not accept it.
+    /// [`ClusterChangeError::Upgrading`] while the cluster writes a format before 15.
+    pub fn set_region_shards(
+        &self,
+        region: RegionId,
+        shards: u16,
+    ) -> BoxFuture<'_, Result<(), ClusterChangeError>> {
+        Box::pin(async move {
+            let map = self.parts.core.cluster.map();
+            let present = map.regions.get(&region).map_or(1, |record| record.shards);
+            if !(present..=MAX_SHARDS).contains(&shards) {
+                return Err(ClusterChangeError::Refused(format!(
+                    "the number of shards must be from {present} to {MAX_SHARDS}, not {shards}: the region has {present}, and shards are never merged"
+                )));
+            }
+            let command = MetaCommand::Split(region, SplitCommand::Want(shards));
             self.parts.meta_changes.propose(command).await.map(drop)
         })
     }

@@ -32,8 +32,9 @@
 //! | `scrub.rs`, `compact.rs` | reading all stored data to find damage; rewriting the state when an operator asks |
 //! | `purge_erased.rs` | removing erased keys from the disk |
 //! | **Placement** | |
-//! | `planner.rs`, `load.rs` | where each group should be; what groups cost |
+//! | `planner.rs`, `load.rs`, `split_starts.rs` | where each group should be; what groups cost; when a shard is split |
 //! | `placement.rs`, `copies.rs`, `group_view.rs` | moving replicas to the nodes that should have them, one step at a time |
+//! | `splitter.rs`, `children.rs` | driving a split; opening the new shard, and compacting both halves |
 //! | `balance.rs` | which node leads which group; draining |
 //! | `health.rs`, `relief.rs` | whether disk and processor are fast enough to lead |
 //! | **The cluster** | |
@@ -55,6 +56,7 @@ mod balance;
 mod bootstrap;
 mod catch_up;
 mod change_error;
+mod children;
 mod cluster_view;
 mod compact;
 mod config;
@@ -117,6 +119,8 @@ mod running;
 mod scrub;
 mod service_slot;
 mod silence;
+mod split_starts;
+mod splitter;
 mod start;
 mod startup_stores;
 mod status;

@@ -2,7 +2,7 @@
 //!
 //! It plans the shards of each region together, and each other group by itself. Of the nodes that are
 //! lost (`silence.rs`), one in each region is replaced at a time. It also removes edges that have been silent for too
-//! long, if that is configured.
+//! long, if that is configured, and has `split_starts.rs` begin the splits that are due.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,6 +25,7 @@ use super::meta_change::MetaChanges;
 use super::peers::PeerTable;
 use super::replicas::Replicas;
 use super::silence::Silence;
+use super::split_starts::{SplitMemory, SplitStarts};
 use super::status::StatusReporter;
 use crate::metrics;
 
@@ -44,6 +45,7 @@ pub(super) struct Planner {
     meta_changes: Arc<MetaChanges>,
     status: Arc<StatusReporter>,
     load_reports: Arc<LoadReports>,
+    split_starts: SplitStarts,
 }
 
 impl Planner {
@@ -64,12 +66,14 @@ impl Planner {
             meta_changes: Arc::clone(meta_changes),
             status: Arc::clone(status),
             load_reports: Arc::clone(load_reports),
+            split_starts: SplitStarts::new(core, meta_changes, status, load_reports),
         })
     }
 
     /// Plans, for as long as the host runs.
     pub(super) async fn run(self: Arc<Self>) {
         let mut meter = LoadMeter::default();
+        let mut splits = SplitMemory::default();
         let mut measured: Option<Instant> = None;
         let mut is_odd_round = false;
         while self.lifecycle.pause(ROUND_INTERVAL).await {
@@ -77,8 +81,7 @@ impl Planner {
             let lost = self.silence.lost_nodes();
             is_odd_round = !is_odd_round;
             if is_odd_round {
-                let lacking = self.status.under_replicated_shards();
-                metrics::set_placement(self.status.moving_groups(), lacking, lost.len());
+                self.set_metrics(lost.len());
             }
             let leads = self
                 .replicas
@@ -87,6 +90,7 @@ impl Planner {
             if !leads || self.node.format.applied() < Format::TARGETS || !self.cluster.is_created()
             {
                 (meter, measured) = (LoadMeter::default(), None);
+                splits = SplitMemory::default();
                 continue;
             }
             let mut balance = Balance::Counts;
@@ -96,6 +100,7 @@ impl Planner {
                 measured = Some(Instant::now());
                 if meter.measure(&self.load_reports).await {
                     balance = Balance::CountsAndLoad;
+                    self.split_starts.measure(&mut splits, &meter).await;
                 }
             }
             for command in self.commands(&meter, &lost, balance) {
@@ -105,6 +110,16 @@ impl Planner {
                     break;
                 }
             }
+            // After the targets, so that the halves of the last split can move before one of them is split again.
+            self.split_starts.round(&mut splits).await;
+        }
+    }
+
+    fn set_metrics(&self, lost: usize) {
+        let lacking = self.status.under_replicated_shards();
+        metrics::set_placement(self.status.moving_groups(), lacking, lost);
+        if let Some(region) = self.cluster.map().regions.get(&self.node.region) {
+            metrics::set_shards(region);
         }
     }
 
@@ -132,6 +147,7 @@ impl Planner {
             replicas: map.replicas.get(&id).cloned().unwrap_or_default(),
             target: self.replicas.target(id),
             load: meter.load(id),
+            is_splitting: map.split_of(id).is_some(),
         };
         let mut targets = Vec::new();
         let mut all_nodes = Vec::new();
@@ -190,15 +206,18 @@ impl Planner {
             let (nodes, replicas) = self.record_nodes(&map, id, &all_nodes);
             targets.extend(plan(&nodes, &[group(id)], replicas, Balance::Counts));
         }
+        let set = (!targets.is_empty()).then_some(MetaCommand::SetTargets(targets));
+        set.into_iter().chain(self.edge_removals()).collect()
+    }
+
+    /// Removes the edges that have been silent for too long.
+    fn edge_removals(&self) -> impl Iterator<Item = MetaCommand> {
         let limit = self.node.tuning.remove_edges_after;
         let edges = limit
             .into_iter()
             .flat_map(|limit| self.silence.silent_for(NodeRole::Edge, limit));
         let edges = edges.filter(|node| self.cluster.phase(*node) != Some(NodePhase::Leaving));
-        let set = (!targets.is_empty()).then_some(MetaCommand::SetTargets(targets));
-        set.into_iter()
-            .chain(edges.map(|node| MetaCommand::Leave { node }))
-            .collect()
+        edges.map(|node| MetaCommand::Leave { node })
     }
 
     /// The nodes as the planner sees them for a record group, and the group's number of voters. A vote goes only to a

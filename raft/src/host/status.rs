@@ -8,6 +8,7 @@ use model::id::{GroupId, NodeId, RegionId};
 use model::leadership::preferred_leader;
 use model::meta::{NodePhase, NodeRecord, NodeRole, RegionRecord};
 use model::placement::shard_groups;
+use model::rebalance::splits::{NextSplit, next_split};
 use model::service::GatewayInfo;
 use model::status::{
     ClusterStatus, GroupPlacement, GroupStatus, NodeStatus, RegionStatus, ReplicaStatus,
@@ -21,6 +22,7 @@ use super::local_node::LocalNode;
 use super::peers::PeerTable;
 use super::replicas::{OpenReplica, Replicas};
 use super::silence::Silence;
+use crate::group::view_of;
 use crate::types::LogId;
 
 /// Collects the status from what this node knows.
@@ -74,13 +76,12 @@ impl StatusReporter {
         };
         let region = |(number, record): (&RegionId, &RegionRecord)| RegionStatus {
             region: number.get(),
-            name: record.name.clone(),
-            shards: record.shards,
             replicas: self.replicas.region_replicas(*number).unwrap_or(0),
             standing: map.region_state(*number).name().to_owned(),
             losses: map.region_state(*number).losses,
+            ..RegionStatus::of_record(record)
         };
-        ClusterStatus {
+        let mut status = ClusterStatus {
             regions: map.regions.iter().map(region).collect(),
             cluster: hex::encode(map.cluster),
             may_admit: self.credentials.authority().is_some(),
@@ -91,7 +92,31 @@ impl StatusReporter {
             nodes: map.nodes.iter().map(node).collect(),
             groups: in_service.map(|opened| group_status(opened)).collect(),
             placement,
+        };
+        let waits = |region: &RegionStatus| {
+            if region.wanted_shards <= region.shards {
+                return None;
+            }
+            match next_split(&status, region, self.split_obstacle(), &[]) {
+                NextSplit::Wait(reason) => Some(reason),
+                NextSplit::Nothing | NextSplit::Begin(..) => None,
+            }
+        };
+        let reasons: Vec<_> = status.regions.iter().map(waits).collect();
+        for (region, reason) in status.regions.iter_mut().zip(reasons) {
+            region.split_obstacle = reason;
         }
+        status
+    }
+
+    /// Why the meta group would let no split begin now.
+    pub(super) fn split_obstacle(&self) -> Option<&'static str> {
+        let view = self
+            .replicas
+            .meta()
+            .and_then(|meta| view_of(&meta.replica).ok());
+        let obstacle = view.and_then(|view| self.cluster.map().split_obstacle(&view).ok());
+        obstacle.unwrap_or(Some("the meta group's state cannot be read"))
     }
 
     /// Where all groups are, and where they should be.

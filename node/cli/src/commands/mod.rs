@@ -5,7 +5,7 @@
 //! only local files. Any node of the cluster will do: if one cannot be reached, the next one is tried. Results go to
 //! standard output, as a table or as JSON.
 
-use api::admin::JoinTokenInput;
+use api::admin::{JoinTokenInput, ShardsInput};
 use client::storage_nodes;
 use model::id::NodeId;
 use model::status::RegionAction;
@@ -32,6 +32,8 @@ mod profile;
 mod region;
 mod scale;
 mod session;
+mod shards;
+mod status_poll;
 mod status_tables;
 mod table;
 mod tenancy;
@@ -56,6 +58,17 @@ pub(crate) async fn cluster(context: &Context, command: ClusterCommand) -> Resul
         }
         ClusterCommand::Credentials => credentials::show(context).await,
         ClusterCommand::Scale { output } => scale::status(&servers, output).await,
+        ClusterCommand::Shards {
+            count,
+            region,
+            wait,
+        } => {
+            let input = ShardsInput {
+                region,
+                shards: count,
+            };
+            shards::set(context, &input, wait).await
+        }
         ClusterCommand::Upgrade => {
             admin::upgrade(&storage_nodes(servers).await, context.output()).await
         }

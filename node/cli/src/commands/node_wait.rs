@@ -1,24 +1,12 @@
 //! `--wait` of `pspd node drain` and `remove`: follows a node until it is drained or gone, and shows what is left.
-//!
-//! The status comes from one admin listener at a time. If that one fails, the next node of the cluster is asked.
 
-use std::collections::VecDeque;
-use std::time::Duration;
-
-use client::{CLUSTER, Call, EDGE, Http};
-use environment::exit::{Exit, OrProblem as _, Problem};
+use client::Http;
+use environment::exit::{Exit, Problem};
 use environment::{console, progress};
-use http::Method;
 use model::status::{ClusterStatus, DrainProgress};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-/// How long the wait lasts without `--timeout`.
-const WAIT_TIMEOUT: Duration = Duration::from_hours(1);
-/// How long the wait goes on while no node answers, or the one that answers has not applied the change.
-const SILENCE_TIMEOUT: Duration = Duration::from_mins(1);
-/// How long one node has to answer.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+use super::status_poll::{POLL_INTERVAL, SILENCE_TIMEOUT, StatusPoll, WAIT_TIMEOUT};
 
 /// What is waited for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,27 +30,15 @@ enum Stage {
 
 /// The wait for one node.
 pub(super) struct NodeWait<'a> {
-    client: &'a Http,
-    /// The admin listeners. The first one is asked.
-    servers: VecDeque<String>,
+    poll: StatusPoll<'a>,
     node: u64,
 }
 
 impl<'a> NodeWait<'a> {
     /// Looks up the admin listeners of the other nodes.
     pub(super) async fn prepare(client: &'a Http, node: u64) -> Result<Self, Problem> {
-        let status = parse(&client.call(&Call::new(Method::GET, CLUSTER)).await?)?;
-        let mut servers: VecDeque<String> = client.servers().iter().cloned().collect();
-        for other in status.nodes {
-            if other.role != EDGE && !other.admin.is_empty() && !servers.contains(&other.admin) {
-                servers.push_back(other.admin);
-            }
-        }
-        Ok(Self {
-            client,
-            servers,
-            node,
-        })
+        let poll = StatusPoll::prepare(client).await?;
+        Ok(Self { poll, node })
     }
 
     /// Waits for the goal, and returns in how many groups the node keeps its vote. `deadline` is that of `--timeout`,
@@ -78,7 +54,12 @@ impl<'a> NodeWait<'a> {
         let mut shown = None;
         progress::say(&format!("waiting for node {node}"));
         loop {
-            match self.status().await.map(|status| stage(&status, node, goal)) {
+            match self
+                .poll
+                .status()
+                .await
+                .map(|status| stage(&status, node, goal))
+            {
                 Ok(Stage::Done { staying }) => {
                     console::note(&done_text(node, goal, staying));
                     return Ok(staying);
@@ -96,8 +77,7 @@ impl<'a> NodeWait<'a> {
                 Err(problem) if heard.elapsed() > SILENCE_TIMEOUT => {
                     return Err(gave_up("no node has answered for a minute").because(problem));
                 }
-                Ok(Stage::Active) => {}
-                Err(_silent) => self.servers.rotate_left(1),
+                Ok(Stage::Active) | Err(_) => {}
             }
             if deadline.is_none() && began.elapsed() > WAIT_TIMEOUT {
                 return Err(gave_up(&format!("node {node} is not done after an hour")));
@@ -105,24 +85,6 @@ impl<'a> NodeWait<'a> {
             sleep(POLL_INTERVAL).await;
         }
     }
-
-    async fn status(&self) -> Result<ClusterStatus, Problem> {
-        let server = &self.servers[0];
-        let call = Call::new(Method::GET, CLUSTER);
-        let answer = timeout(STATUS_TIMEOUT, self.client.call_server(server, &call)).await;
-        let answer = answer.or_problem(Exit::Unavailable, || format!("no answer from {server}"))?;
-        let status = parse(&answer?)?;
-        if status.nodes.is_empty() {
-            let text = format!("{server} does not know the cluster yet");
-            return Err(Problem::new(Exit::Unavailable, text));
-        }
-        Ok(status)
-    }
-}
-
-fn parse(body: &[u8]) -> Result<ClusterStatus, Problem> {
-    serde_json::from_slice(body)
-        .or_problem(Exit::Failed, || "the answer is not the status of a cluster")
 }
 
 fn stage(status: &ClusterStatus, node: u64, goal: Goal) -> Stage {

@@ -404,7 +404,7 @@ mod tests {
             shards: 1,
             replicas: 3,
             standing: "well".to_owned(),
-            losses: 0,
+            ..RegionStatus::default()
         };
         let nodes = rtt.into_iter().zip([(1, 0), (2, 0), (3, 1)]);
         ClusterStatus {

@@ -1,6 +1,6 @@
 //! The tables of `pspd cluster status`: one of the nodes, and one of all groups.
 
-use model::status::{ClusterStatus, GroupStatus, ReplicaStatus};
+use model::status::{ClusterStatus, GroupStatus, RegionStatus, ReplicaStatus};
 
 use super::output;
 use super::table::Table;
@@ -16,12 +16,40 @@ pub(super) fn tables(whole: &ClusterStatus, positions: &[Option<u16>]) -> String
         "cluster {}, region {}, {} shards, format {}, replicas {replicas}",
         whole.cluster, whole.region, whole.shards, whole.format
     );
+    let splits = whole.regions.iter().filter_map(splits_text);
+    let head = [head]
+        .into_iter()
+        .chain(splits)
+        .collect::<Vec<_>>()
+        .join("\n");
     let mut nodes = node_table(whole);
     if positions.iter().any(Option::is_some) {
         let cells = positions.iter().map(output::cell);
         nodes.insert_column(1, "DEV NODE", cells.collect());
     }
     format!("{head}\n\n{}\n{}", nodes.text(), group_table(whole).text())
+}
+
+/// The progress of a region's splits in one line. `None` if none is under way or wanted.
+pub(super) fn splits_text(region: &RegionStatus) -> Option<String> {
+    let RegionStatus {
+        name,
+        shards,
+        wanted_shards,
+        ..
+    } = region;
+    let doing = match (&region.splitting, &region.split_obstacle) {
+        (Some(split), _) => format!(
+            "splitting r{0}-s{1} for r{0}-s{2} ({3})",
+            region.region, split.parent, split.child, split.step
+        ),
+        (None, Some(obstacle)) => format!("the next split waits while {obstacle}"),
+        (None, None) if shards < wanted_shards => "the next split is due".to_owned(),
+        (None, None) => return None,
+    };
+    Some(format!(
+        "region {name}: {shards} of {wanted_shards} shards, {doing}"
+    ))
 }
 
 /// A region's number of replicas, as in `5`, or `3 of 5` while a shard has fewer. `wanted` is zero if it is not known.

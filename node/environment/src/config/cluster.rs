@@ -8,6 +8,8 @@ use clap::ValueEnum;
 use model::id::RegionId;
 use model::limits::DEFAULT_SHARDS;
 use model::meta::{LOSS_TIMEOUT, NodeRole};
+use model::placement::MAX_SHARDS;
+use model::rebalance::splits::SplitLimits;
 use model::units::{ByteSize, Span};
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -27,10 +29,18 @@ pub struct ClusterConfig {
     /// Name of the region, for people. Used only when the cluster is created. Default: `local`.
     #[serde(default = "default_region_name")]
     pub region_name: String,
-    /// Number of shards of the region, 1 to 64. Used only when the cluster is created, and never changed after that.
-    /// Default: `6`.
+    /// Number of shards with which the region begins, 1 to 256. Used only when the cluster is created: splits add shards
+    /// later, and this key need not follow. Default: `6`.
     #[serde(default = "default_shards")]
     pub shards: u16,
+    /// Whether shards are split without an operator: when one is too large or too busy, or the autoscaler needs more.
+    /// Set the same value on all nodes. Default: `true`.
+    #[serde(default = "default_auto_split")]
+    pub auto_split: bool,
+    /// Size above which a shard is split, at least `1MiB`: its documents and their older versions, before compression.
+    /// Set the same value on all nodes. Default: `8GiB`.
+    #[serde(default = "default_split_size")]
+    pub split_size: ByteSize,
     /// Failure domain of the node, such as its rack. A replica that moves prefers a zone in which its group has no
     /// other replica. Default: the zone of the node's entry in `cluster.members`.
     #[serde(default, deserialize_with = "zone_name")]
@@ -91,7 +101,7 @@ pub struct OtherRegion {
     pub id: u16,
     /// Name of the region, for people.
     pub name: String,
-    /// Number of shards of the region, 1 to 64: the `cluster.shards` of its nodes. Default: `6`.
+    /// Number of shards with which the region begins, 1 to 256: the `cluster.shards` of its nodes. Default: `6`.
     #[serde(default = "default_shards")]
     pub shards: u16,
 }
@@ -177,6 +187,14 @@ const fn default_copy_rate() -> ByteSize {
     ByteSize(64 << 20)
 }
 
+const fn default_auto_split() -> bool {
+    true
+}
+
+fn default_split_size() -> ByteSize {
+    ByteSize(SplitLimits::default().stored_bytes)
+}
+
 const fn default_shards() -> u16 {
     DEFAULT_SHARDS
 }
@@ -189,7 +207,7 @@ impl ClusterConfig {
     }
 
     /// The rules for this section: whether each holds, and the error text if it does not.
-    pub(super) fn rules(&self) -> [(bool, &'static str); 11] {
+    pub(super) fn rules(&self) -> [(bool, &'static str); 12] {
         let ids: BTreeSet<u64> = self.members.iter().map(|member| member.id).collect();
         [
             (
@@ -197,8 +215,12 @@ impl ClusterConfig {
                 "cluster.region is above its maximum of 1023",
             ),
             (
-                (1..=64).contains(&self.shards),
-                "cluster.shards must be from 1 to 64",
+                (1..=MAX_SHARDS).contains(&self.shards),
+                "cluster.shards must be from 1 to 256",
+            ),
+            (
+                self.split_size.0 >= 1 << 20,
+                "cluster.split_size is below its minimum of 1MiB",
             ),
             (
                 ids.len() == self.members.len(),
@@ -230,7 +252,7 @@ impl ClusterConfig {
             ),
             (
                 self.regions_fit(),
-                "cluster.regions must list each other region once, with 1 to 64 shards and with nodes in cluster.members",
+                "cluster.regions must list each other region once, with 1 to 256 shards and with nodes in cluster.members",
             ),
             (
                 self.join.as_ref().is_none_or(|join| !join.seeds.is_empty()),
@@ -244,7 +266,7 @@ impl ClusterConfig {
         let fits = |region: &OtherRegion| {
             RegionId::new(region.id).is_some()
                 && region.id != self.region
-                && (1..=64).contains(&region.shards)
+                && (1..=MAX_SHARDS).contains(&region.shards)
                 && self.members_of(region.id).next().is_some()
         };
         let known = |member: &Member| {

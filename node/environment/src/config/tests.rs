@@ -87,7 +87,8 @@ fn values_out_of_range_are_refused() {
     for setting in [
         "cluster.region=1024",
         "cluster.shards=0",
-        "cluster.shards=65",
+        "cluster.shards=257",
+        "cluster.split_size=1KiB",
         "cluster.replace_after=4s",
         "cluster.remove_edges_after=4s",
         "cluster.copy_rate=1023KiB",

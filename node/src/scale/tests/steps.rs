@@ -62,6 +62,10 @@ impl Membership for Calls {
     async fn dismiss(&self, node: u64) -> Result<(), String> {
         self.of_cluster(format!("dismiss {node}"))
     }
+
+    async fn split(&self, _: u16, shards: u16) -> Result<(), String> {
+        self.of_cluster(format!("split {shards}"))
+    }
 }
 
 /// A new decider with the default settings: a pause of 3 minutes, and a timeout of 15.
@@ -100,6 +104,7 @@ impl Bench {
         let survey = survey(status, cpu);
         for _ in 0..seconds / TICK.as_secs() {
             self.shown = Some(self.decider.decide(&survey));
+            self.decider.ask_for_shards(&survey, &self.calls).await;
             self.decider.act(&survey, &self.calls, &self.calls).await;
             tokio::time::advance(TICK).await;
         }
@@ -216,4 +221,18 @@ async fn a_silent_drained_node_keeps_its_disk_while_another_one_is_silent() {
     let mut status = drained();
     (status.nodes[1].reachable, status.nodes[4].reachable) = (false, false);
     assert_eq!(Bench::new().run(&status, LOW, 600).await, NONE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_beyond_the_shards_asks_for_more_and_lowers_no_wanted_number() {
+    let mut status = region(3);
+    (status.shards, status.regions[0].founded_shards) = (3, 3);
+    assert_eq!(Bench::new().run(&status, HIGH, 300).await, NONE);
+    status.format = Format::SPLITS.0;
+    assert_eq!(
+        Bench::new().run(&status, HIGH, 300).await,
+        ["split 6", "grow 5"]
+    );
+    status.regions[0].wanted_shards = 24;
+    assert_eq!(Bench::new().run(&status, HIGH, 300).await, ["grow 5"]);
 }

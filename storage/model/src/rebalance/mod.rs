@@ -10,11 +10,12 @@
 //! of voters and leaves the nodes that leave the cluster.
 //!
 //! A mistaken removal of a node loses no quorum: the node stays a voter until enough other nodes answer. `forecast.rs`
-//! tells beforehand whether a node can leave.
+//! tells beforehand whether a node can leave. `splits/` chooses the shard that is split next.
 
 mod follow;
 mod forecast;
 pub mod plan;
+pub mod splits;
 
 pub use follow::{is_usable, step_towards};
 pub use forecast::groups_needing;

@@ -5,7 +5,8 @@
 //! | up | when a resource is a tenth above its target: to what the load needs, at most twice as many |
 //! | down | by one, when all resources would have stayed 15 % below their targets for a whole pause |
 //! | least | `min_nodes`, and one for each voter of a group |
-//! | most | `max_nodes`, and one for each shard |
+//! | most | `max_nodes`, and one for each shard that the region can have |
+//! | shards | double until each wanted node has one to lead |
 //! | never | during a fault and for a window after it; within a pause after a change |
 //!
 //! Edges follow the same rules, with requests as their only resource. Time is an argument. Nothing here measures a node
@@ -21,6 +22,7 @@ use std::time::Duration;
 pub use demand::{Resource, Share, Usage};
 pub use pace::Pace;
 
+use crate::placement::MAX_SHARDS;
 use demand::Demand;
 
 /// All of a resource. Shares and targets are thousandths.
@@ -62,6 +64,8 @@ pub struct Nodes {
     pub voters: u32,
     /// Shards of the region.
     pub shards: u32,
+    /// Whether the autoscaler may ask for more shards: see [`shards_for`].
+    pub may_split: bool,
     /// What forbids a step now, in plain words.
     pub fault: Option<String>,
 }
@@ -119,8 +123,16 @@ pub fn decide_nodes(policy: &Policy, nodes: &Nodes, pace: &mut Pace, now: Durati
         Bound::new(policy.min_nodes, "scale.min_nodes")
     };
     let ceiling = Bound::new(policy.max_nodes.max(least.count), "scale.max_nodes");
-    let most = if nodes.shards < ceiling.count {
-        Bound::new(nodes.shards, "more nodes would have no shard to lead")
+    let shards = if nodes.may_split {
+        Bound::new(MAX_SHARDS.into(), "a region has no more shards to lead")
+    } else {
+        Bound::new(
+            nodes.shards,
+            "more nodes would have no shard to lead, and automatic splits are off or need `pspd cluster upgrade`",
+        )
+    };
+    let most = if shards.count < ceiling.count {
+        shards
     } else {
         ceiling
     };
@@ -133,6 +145,39 @@ pub fn decide_nodes(policy: &Policy, nodes: &Nodes, pace: &mut Pace, now: Durati
         fault: nodes.fault.as_deref(),
     };
     case.decide(policy, pace, now)
+}
+
+/// The number of shards that a region should ask for after this decision on its nodes, if that is more than it has. It
+/// doubles the number with which the region was `founded`, so that all shards are equally wide.
+///
+/// Shards are never merged, so only nodes that are needed count. Without `has_provider`, the wanted ones may never come,
+/// and only the present ones count.
+#[must_use]
+pub fn shards_for(
+    decision: &Decision,
+    nodes: &Nodes,
+    founded: u16,
+    has_provider: bool,
+) -> Option<u16> {
+    let is_needed = match decision.cause {
+        Cause::Above(_) => true,
+        Cause::Most => decision.wanted == decision.present,
+        Cause::Least => decision.wanted > decision.present && has_provider,
+        Cause::Fits | Cause::Below | Cause::Pause | Cause::Fault => false,
+    };
+    let leaders = if has_provider {
+        decision.wanted
+    } else {
+        decision.present
+    };
+    if !is_needed || !nodes.may_split || leaders <= nodes.shards {
+        return None;
+    }
+    let mut shards = founded.max(1);
+    while u32::from(shards) < leaders && shards < MAX_SHARDS {
+        shards = shards.saturating_mul(2).min(MAX_SHARDS);
+    }
+    (u32::from(shards) > nodes.shards).then_some(shards)
 }
 
 /// Decides on the edges, as [`decide_nodes`] does. They need a `pace` of their own.

@@ -29,6 +29,17 @@ pub(crate) enum ClusterCommand {
         #[arg(short, long, value_enum, default_value_t = Output::Table)]
         output: Output,
     },
+    /// Split a region's shards until it has so many, while it serves. This cannot be undone: shards are never merged.
+    Shards {
+        /// From the present number to 256. Each doubling of the first number gives shards of equal size.
+        count: u16,
+        /// Name of the region. Needed if the cluster has several.
+        #[arg(long)]
+        region: Option<String>,
+        /// Wait until the splits have ended, and show the progress. Without `--timeout`, for an hour at most between two of them.
+        #[arg(long)]
+        wait: bool,
+    },
     /// Show which certificate authorities and cluster secrets each node uses. Ends with exit code 4 while the nodes differ, or
     /// one does not use its files.
     Credentials,

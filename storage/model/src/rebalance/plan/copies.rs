@@ -17,7 +17,9 @@ pub(super) fn repair(layout: &mut Layout, replicas: usize) {
     for group in 0..layout.groups.len() {
         let wanted = wanted_voters(layout, group, replicas.min(remaining));
         let voters = &layout.groups[group].voters;
-        if voters.len() == wanted && voters.iter().all(|node| may_stay(layout, group, *node)) {
+        let fits =
+            voters.len() == wanted && voters.iter().all(|node| may_stay(layout, group, *node));
+        if fits || layout.groups[group].is_pinned {
             continue;
         }
         let (before, mut after) = (voters.clone(), choose_voters(layout, group, wanted));
@@ -162,7 +164,10 @@ fn spreading_move(layout: &Layout, group: usize) -> Option<Move> {
             (crowd(node), is_coming, replicas, follows, Reverse(node))
         })?;
     let is_emptier = |node: usize| crowd(node) + 2 <= crowd(from);
-    if !entry.has_quorum || !layout.open_by_zone.iter().any(|open| is_emptier(open[0])) {
+    if !entry.has_quorum
+        || entry.is_pinned
+        || !layout.open_by_zone.iter().any(|open| is_emptier(open[0]))
+    {
         return None;
     }
     let to = best_taker(layout, group, &entry.voters).filter(|to| is_emptier(*to))?;

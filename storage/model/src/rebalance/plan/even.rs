@@ -258,7 +258,8 @@ impl Search<'_> {
             is_unreached[node] = true;
         }
         let first = self.reached.len();
-        for &group in &layout.nodes[from].leads {
+        let leads = layout.nodes[from].leads.iter();
+        for &group in leads.filter(|group| !layout.groups[**group].is_pinned) {
             for &to in &layout.groups[group].voters {
                 if std::mem::take(&mut is_unreached[to]) {
                     self.reached.push(Move { group, from, to });

@@ -40,6 +40,10 @@ impl Node {
 }
 
 /// A group, with its target.
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "these facts are independent of each other"
+)]
 pub(super) struct Group {
     /// The nodes that have a replica now.
     pub(super) holders: Vec<usize>,
@@ -50,6 +54,8 @@ pub(super) struct Group {
     pub(super) load: GroupLoad,
     /// Whether a majority of the holders answers. Without one, the group cannot carry out a move.
     pub(super) has_quorum: bool,
+    /// Whether it keeps its target, because it is part of a split.
+    pub(super) is_pinned: bool,
     /// Whether the target that it came with names an unknown node.
     is_stale: bool,
     /// Counts the changes of its voters. They may cancel each other.
@@ -131,7 +137,14 @@ impl Layout {
             voters.clone_from(&holders);
         }
         let leader = leader.and_then(|id| ids.binary_search(&id).ok());
+        let goes = |node: &usize| {
+            matches!(
+                self.nodes[*node].state,
+                NodeState::Lost | NodeState::Leaving
+            )
+        };
         let group = Group {
+            is_pinned: given.is_splitting && !is_stale && !voters.iter().any(goes),
             has_quorum: self.answering(&holders) * 2 > given.replicas.len(),
             holders,
             voters,
@@ -182,6 +195,7 @@ impl Layout {
         let group = &self.groups[step.group];
         self.zone_allows(step)
             && group.has_quorum
+            && !group.is_pinned
             && !group.voters.contains(&step.to)
             && self.can_take(step.to, step.group)
     }

@@ -19,7 +19,8 @@ pub(super) fn appoint(layout: &mut Layout) {
             let state = nodes[*leader].state;
             let is_fitter = |voter: &usize| unfitness(nodes[*voter].state) < unfitness(state);
             let keeps = matches!(state, NodeState::Open | NodeState::Full | NodeState::Silent);
-            group.voters.contains(leader) && (keeps || !group.voters.iter().any(is_fitter))
+            group.voters.contains(leader)
+                && (keeps || group.is_pinned || !group.voters.iter().any(is_fitter))
         };
         match group.leader.filter(may_stay) {
             Some(leader) => nodes[leader].leads.push(at),

@@ -52,7 +52,7 @@ impl Measure {
     fn allows(self, layout: &Layout, step: Move) -> bool {
         let group = &layout.groups[step.group];
         match self {
-            Self::Requests => group.voters.contains(&step.to),
+            Self::Requests => group.voters.contains(&step.to) && !group.is_pinned,
             // The leader's replica stays, so that the leaderships stay even.
             Self::Bytes | Self::Cpu => group.leader != Some(step.from) && layout.can_move(step),
         }

@@ -85,6 +85,9 @@ pub struct PlanGroup {
     pub target: Option<GroupTarget>,
     /// What it costs.
     pub load: GroupLoad,
+    /// Whether it is the parent or the child of a split that is under way. It then keeps its target, unless that has a
+    /// node that is lost or leaves.
+    pub is_splitting: bool,
 }
 
 /// What a plan makes even.

@@ -1,6 +1,7 @@
 //! Each rule of the autoscaler by itself.
 
 mod day;
+mod growth;
 
 use super::*;
 
@@ -23,6 +24,7 @@ fn region(count: u32, usage: Usage) -> Nodes {
         usage: vec![usage; count as usize],
         voters: 3,
         shards: 64,
+        may_split: false,
         fault: None,
     }
 }
@@ -131,6 +133,26 @@ fn voters_and_shards_bound_the_number_as_the_settings_do() {
         settled(&POLICY, &busy(30, 1000)).reason,
         "cpu is at 100% (target 60%), but 30 is the most (scale.max_nodes)"
     );
+}
+
+#[test]
+fn shards_double_for_the_nodes_that_a_load_needs_and_for_no_others() {
+    let shards = |count, cpu, has_provider| {
+        let nodes = Nodes {
+            shards: 4,
+            may_split: true,
+            ..busy(count, cpu)
+        };
+        shards_for(&settled(&POLICY, &nodes), &nodes, 3, has_provider)
+    };
+    assert_eq!(shards(3, 700, true), None);
+    assert_eq!(shards(3, 1000, true), Some(6));
+    assert_eq!(shards(3, 1000, false), None);
+    assert_eq!(shards(5, 1000, true), Some(12));
+    assert_eq!(shards(5, 1000, false), Some(6));
+    assert_eq!(shards(30, 1000, true), Some(48));
+    assert_eq!(shards(9, 10, true), None);
+    assert_eq!(shards(32, 10, true), None);
 }
 
 #[test]

@@ -265,3 +265,25 @@ fn heavy_replicas_are_swapped_for_light_ones_one_pair_at_a_time() {
         assert!(on_first.count() <= 4);
     }
 }
+
+#[test]
+fn the_halves_of_a_split_stay_until_it_ends_or_a_voter_is_lost() {
+    let mut region = Region::founded("aaa", 2);
+    region.settle();
+    region.join("aaa");
+    region.set(1, NodeState::Draining);
+    for group in &mut region.groups {
+        group.is_splitting = true;
+    }
+    assert_eq!(region.replan(Balance::CountsAndLoad), 0);
+    let mut with_loss = region.clone();
+    with_loss.set(2, NodeState::Lost);
+    with_loss.settle();
+    assert_eq!(held_by(&with_loss, 2), 0);
+    for group in &mut region.groups {
+        group.is_splitting = false;
+    }
+    region.settle();
+    assert_eq!(held_by(&region, 1), 0);
+    region.assert_even();
+}

@@ -67,6 +67,7 @@ impl Region {
             replicas: region.nodes.iter().map(|node| node.id).collect(),
             target: None,
             load: GroupLoad::default(),
+            is_splitting: false,
         };
         region.groups = (0..shards).map(group).collect();
         region

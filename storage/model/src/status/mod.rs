@@ -3,6 +3,10 @@
 //!
 //! Each answer is the view of one node. Fields are only added, never renamed.
 
+mod splits;
+
+pub use splits::{SplitStatus, SplitUnderWay};
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -147,6 +151,21 @@ pub struct RegionStatus {
     pub name: String,
     /// Number of its shards.
     pub shards: u16,
+    /// Number of shards with which it was founded. Zero from programs before 0.10.0.
+    #[serde(default)]
+    pub founded_shards: u16,
+    /// The splits that have added the other shards, in their order.
+    #[serde(default)]
+    pub splits: Vec<SplitStatus>,
+    /// It splits until it has so many shards. At least `shards`; zero from programs before 0.10.0.
+    #[serde(default)]
+    pub wanted_shards: u16,
+    /// The split that has begun and not ended.
+    #[serde(default)]
+    pub splitting: Option<SplitUnderWay>,
+    /// Why the next split does not begin, although more shards are wanted.
+    #[serde(default)]
+    pub split_obstacle: Option<String>,
     /// Number of replicas that each shard should have. With fewer nodes, it has fewer: see `placement`. Zero while it
     /// is not known, and from programs before 0.10.0.
     #[serde(default)]
