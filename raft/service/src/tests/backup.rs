@@ -1,13 +1,14 @@
-//! What shards export for a backup while sessions move and shards split.
+//! Exports and restores while sessions move and shards split.
 
 use document::sharing::SiteChange;
 use interface::ShareOp;
 use model::backup::{ExportRequest, Frame};
-use model::id::{RegionId, SessionKey};
+use model::id::{ChunkId, NodeId, RegionId, SessionKey, ShardId};
 use model::placement::{ShardTable, SlotRange};
 use model::shard::{Location, ShardHead};
-use model::state::{Key, StateWrite as _};
+use model::state::{Key, StateRead as _, StateWrite as _};
 use model::time::UnixMillis;
+use tokio::time::timeout;
 
 use super::*;
 use crate::testing::{EU, FakeRegions, US};
@@ -161,4 +162,31 @@ async fn an_export_after_a_split_names_its_slots_and_says_nothing_of_other_sessi
     assert_eq!((*named, *of), (slots, kept));
     let whole = exported(&regions, EU, kept, ExportRequest::default()).await;
     assert_eq!(whole.first(), Some(&Frame::Slots(slots)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_chunk_that_reaches_a_parent_after_its_split_is_also_stored_in_the_child() {
+    let region = region(1, 1);
+    let (session, chunk) = (id_in_slot(&region, 4000), ChunkId([7; 16]));
+    let (service, splitter) = (region.service(1), region.splitter());
+    region
+        .group(session)
+        .slow_chunks(Duration::from_millis(200));
+    let mut restoring = service.restore(vec![Frame::Chunk(TENANT, session, chunk, blob("data"))]);
+    assert!(
+        timeout(Duration::from_millis(100), &mut restoring)
+            .await
+            .is_err()
+    );
+    let child = splitter.divide(splitter.publish(ShardId(0)).await);
+    let has_chunk = || {
+        child
+            .stored(NodeId(1))
+            .get(&Key::Chunk(chunk))
+            .unwrap()
+            .is_some()
+    };
+    assert!(!has_chunk());
+    restoring.await.unwrap();
+    assert!(has_chunk());
 }
