@@ -128,6 +128,8 @@ figures: ## Measure the promises at full length, alone on the machine (one to tw
 	cargo test -p chaos-tests --test chaos -- --nocapture --ignored a_sick_follower
 	cargo test -p model --lib -- --nocapture --ignored rebalance::plan::
 	PAIRS=3 cargo test -p chaos-tests --test chaos -- --nocapture --ignored scenarios::s20_
+	cargo test -p chaos-tests --test chaos -- --nocapture --ignored scenarios_local::splits::no_write_waits
+	cargo test -p chaos-tests --test chaos -- --nocapture --ignored scenarios_local::autoscaler::
 	cargo test -p node --test node -- --nocapture --ignored --test-threads=1 neighbors::
 	cargo test -p node --test node -- --nocapture --ignored --test-threads=1 far::
 	@# These miss their aims at times: each is measured also when another fails.

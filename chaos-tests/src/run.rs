@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit::{Cluster, LIMIT, until_within};
-use model::limits::DEFAULT_SHARDS;
-use model::placement::birth_group;
+use model::id::SessionId;
 use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -44,7 +43,11 @@ pub async fn create_sessions(
     position: Option<usize>,
 ) -> Vec<String> {
     let node = &cluster.nodes()[position.unwrap_or(0)];
-    let leaders = Target::of(cluster).leaders().await;
+    let target = Target::of(cluster);
+    let (leaders, table) = (
+        target.leaders().await,
+        target.table().await.expect("a node answers"),
+    );
     let mut found = Vec::new();
     for attempt in 0..count * 40 {
         if found.len() == count {
@@ -52,7 +55,8 @@ pub async fn create_sessions(
         }
         let name = format!("chaos {attempt}");
         let id = workload::create(&cluster.http, &node.http, &cluster.api_key(), &name).await;
-        let shard = birth_group(id.parse().expect("a session's id"), DEFAULT_SHARDS);
+        let session: SessionId = id.parse().expect("a session's id");
+        let shard = table.group_of(session, session.birth_region());
         if position.is_none() || leaders.get(&shard.to_string()) == position.as_ref() {
             found.push(id);
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use kit::{Cluster, Node, until_within};
+use model::placement::ShardTable;
 use model::status::ClusterStatus;
 
 /// Time limit for a request to an admin listener.
@@ -122,9 +123,14 @@ impl Target {
 
     /// The region's number of shards, from the first node that answers.
     pub async fn shards(&self) -> Option<u16> {
+        Some(self.table().await?.shards())
+    }
+
+    /// The region's shards and their slots, from the first node that answers.
+    pub async fn table(&self) -> Option<ShardTable> {
         for position in 0..self.nodes.len() {
             if let Some(status) = self.status(position).await {
-                return Some(status.shards);
+                return Some(status.table());
             }
         }
         None

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use chaos_tests::sim::{self, Credentials, Outcome, Plan, Style};
+use chaos_tests::sim::{self, Credentials, Outcome, Plan, Splits, Style};
 use clap::{Parser, ValueEnum as _};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -47,6 +47,9 @@ struct Arguments {
     /// Give all runs this style, which decides what faults are frequent. Without it, each seed has a style of its own.
     #[arg(long)]
     style: Option<Style>,
+    /// The seeds in which shards also split. The styles `outages`, `growth`, `upgrade` and `splits` ignore it.
+    #[arg(long, default_value = "sometimes")]
+    splits: Splits,
     /// Run each seed twice and compare the traces.
     #[arg(long)]
     twice: bool,
@@ -143,7 +146,7 @@ fn work(arguments: &Arguments, credentials: &Arc<Credentials>, sum: &Shared, beg
             return;
         }
         let since = Instant::now();
-        let plan = Plan::of_style(seed, arguments.style);
+        let plan = Plan::of_style(seed, arguments.style).with_splits(arguments.splits);
         let outcome = sim::run_plan(&plan, credentials, MAX_EVENTS);
         let took = since.elapsed();
         let mut failed = outcome.violation.is_some();
@@ -227,8 +230,13 @@ fn run_report(seed: u64, outcome: &Outcome, arguments: &Arguments) -> String {
         let style = style.map_or_else(String::new, |style| {
             format!(" --style {}", style.get_name())
         });
+        let splits = if outcome.plan.splits {
+            "always"
+        } else {
+            "never"
+        };
         text.push_str(&format!(
-            "repeat it: cargo run -p chaos-tests --bin simulate -- --seeds {seed}{style} --trace\n"
+            "repeat it: cargo run -p chaos-tests --bin simulate -- --seeds {seed}{style} --splits {splits} --trace\n"
         ));
     }
     text

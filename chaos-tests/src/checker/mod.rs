@@ -37,6 +37,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+use model::id::SessionId;
+use model::placement::ShardTable;
 use serde::Serialize;
 
 use crate::history::{Operation, OperationOutcome};
@@ -161,18 +163,18 @@ pub fn longest_gap<'a>(
     Duration::from_micros(longest)
 }
 
-/// The longest gap of each shard, over all its sessions.
+/// The longest gap of each shard of this table, over all its sessions, also before it was split off.
 #[must_use]
 pub fn longest_gaps(
     operations: &[Operation],
-    shards: u16,
+    table: &ShardTable,
     from: u64,
     to: u64,
 ) -> BTreeMap<String, Duration> {
     let mut by_shard: BTreeMap<String, Vec<&Operation>> = BTreeMap::new();
     for operation in operations.iter().filter(|it| it.action.writes()) {
-        if let Ok(id) = operation.session.parse() {
-            let group = model::placement::birth_group(id, shards).to_string();
+        if let Ok(id) = operation.session.parse::<SessionId>() {
+            let group = table.group_of(id, id.birth_region()).to_string();
             by_shard.entry(group).or_default().push(operation);
         }
     }
@@ -321,7 +323,7 @@ mod tests {
     #[test]
     fn a_gap_begins_after_the_first_write_and_may_last_until_the_end() {
         let region = model::id::RegionId::new(1).unwrap();
-        let id = model::id::SessionId::new(region, model::id::Slot::wrapping(0), [7; 16]);
+        let id = SessionId::new(region, model::id::Slot::wrapping(0), [7; 16]);
         let mut history =
             [20, 21, 22, 23].map(|number| operation(number, OperationOutcome::Ok, Some(number)));
         // The last write was due, and had no answer until long after.
@@ -329,7 +331,7 @@ mod tests {
         for operation in &mut history {
             operation.session = id.to_string();
         }
-        let gap = |to| longest_gaps(&history, 6, 0, to)["r1-s0"];
+        let gap = |to| longest_gaps(&history, &ShardTable::new(6), 0, to)["r1-s0"];
         assert_eq!(gap(2200), Duration::ZERO, "no write was due");
         assert_eq!(gap(3000), Duration::from_micros(700));
     }

@@ -60,6 +60,32 @@ impl Fault for SlowProcessor {
     }
 }
 
+/// Limits a process to a share of one processor until it is dropped, as a small machine would.
+#[derive(Debug)]
+pub struct ProcessorQuota(Option<ControlGroup>);
+
+impl ProcessorQuota {
+    /// Gives a process `percent` of one processor, at least 10.
+    ///
+    /// # Errors
+    /// The control group cannot be made, for example without root.
+    pub fn new(pid: i32, percent: u32) -> Result<Self, String> {
+        let group = ControlGroup::create_with("cpu", &format!("psp-quota-{pid}"), pid)?;
+        let quota = Self(Some(group.clone()));
+        // The period is 10 ms, so that the process never stands still for as long as an election timeout.
+        group.write("cpu.cfs_period_us", "10000")?;
+        group.write("cpu.cfs_quota_us", &(percent * 100).to_string())?;
+        Ok(quota)
+    }
+}
+
+impl Drop for ProcessorQuota {
+    fn drop(&mut self) {
+        // A group that stays behind is empty once its process has ended.
+        drop(self.0.take().map(ControlGroup::remove));
+    }
+}
+
 /// A disk with a limited number of writes a second.
 #[derive(Clone, Debug)]
 pub struct SlowDisk {

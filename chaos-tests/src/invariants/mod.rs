@@ -9,24 +9,27 @@
 //! | I-5 | [`committed_immutable`] | committed entries never change |
 //! | I-6 | [`monotonic`] | terms, commits, purges, applied entries and log time never go back while a replica lives |
 //! | I-7 | [`equal_state`] | replicas with the same applied index have the same state |
-//! | I-8 | [`one_shard`] | a session is in one shard |
+//! | I-8 | [`one_shard`] | one shard serves a session, and no other keeps its rows |
 //! | I-9 | [`ledger_exact`] | a request is applied at most once, and revisions go up by one |
 //! | I-10 | [`no_expired_read`] | no expired session is served, none expires early, and "expired" stays so |
+//! | I-11 | [`exact_counters`] | each half of a split counts its own sessions |
 //!
-//! An invariant of replicas (I-1 to I-8) gets a [`ClusterView`] and keeps what it needs of earlier ones. It reads what
-//! a replica exposes of its log and state (`raft::host::InspectedReplica`). I-9 gets every event that a replica
+//! An invariant of replicas (I-1 to I-8, I-11) gets a [`ClusterView`] and keeps what it needs of earlier ones. It reads
+//! what a replica exposes of its log and state (`raft::host::InspectedReplica`). I-9 gets every event that a replica
 //! applies, and I-10 the answers to clients. The oracle (`sim::oracle`) evaluates these two at the end of a run.
 //! `tests` shows for each invariant that a violation is found.
 
 pub mod committed_immutable;
 pub mod election_safety;
 pub mod equal_state;
+pub mod exact_counters;
 pub mod leader_completeness;
 pub mod ledger_exact;
 pub mod log_matching;
 pub mod monotonic;
 pub mod no_expired_read;
 pub mod one_shard;
+pub mod split_shard;
 pub mod state_machine_safety;
 #[cfg(test)]
 mod tests;
@@ -37,6 +40,8 @@ use std::time::Duration;
 use model::id::{GroupId, NodeId};
 use raft::host::{ReplicaFacts, StateHash};
 use storage::log::LogId;
+
+use split_shard::SplitShard;
 
 /// One replica at one moment.
 #[derive(Debug)]
@@ -53,6 +58,8 @@ pub struct ReplicaView<'a> {
     pub changed: Option<u64>,
     /// A hash of its state. Only some moments have it.
     pub state: Option<StateHash>,
+    /// At the same moments, its rows, if its shard was split or comes from a split.
+    pub split: Option<SplitShard>,
 }
 
 impl ReplicaView<'_> {
@@ -92,8 +99,8 @@ impl Life {
 pub struct ClusterView<'a> {
     /// Time since the start of the run.
     pub at: Duration,
-    /// Number of shards in the region.
-    pub shards: u16,
+    /// Number of shards with which each region was founded.
+    pub founded_shards: u16,
     /// The replicas of each group, ordered by node.
     pub replicas: BTreeMap<GroupId, Vec<ReplicaView<'a>>>,
 }
@@ -139,6 +146,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::<committed_immutable::CommittedImmutable>::default(),
         Box::<monotonic::Monotonic>::default(),
         Box::<equal_state::EqualState>::default(),
-        Box::new(one_shard::OneShard),
+        Box::<one_shard::OneShard>::default(),
+        Box::new(exact_counters::ExactCounters),
     ]
 }

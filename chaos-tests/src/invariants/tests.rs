@@ -3,12 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::id::{GroupId, NodeId, RegionId, RequestId, SessionId, ShardId, Slot, Version};
+use model::id::{
+    GroupId, NodeId, RegionId, RequestId, SessionId, ShardId, Slot, TenantId, Version,
+};
+use model::placement::ShardTable;
+use model::state::Key;
 use model::time::UnixMillis;
 use raft::host::{ReplicaFacts, StateHash};
 use storage::log::{LogId, Vote};
 
 use super::ledger_exact::Ledger;
+use super::split_shard::{Counts, SplitShard};
 use super::{ClusterView, Invariant, ReplicaView, all};
 
 type Entries = BTreeMap<u64, (LogId, u64)>;
@@ -20,6 +25,7 @@ struct TestReplica {
     facts: ReplicaFacts,
     entries: Entries,
     state: Option<StateHash>,
+    split: Option<SplitShard>,
 }
 
 fn group() -> GroupId {
@@ -52,6 +58,7 @@ fn replica(node: u64, terms: &[u64]) -> TestReplica {
             .map(|id| (id.index, (*id, id.term * 100 + id.index)))
             .collect(),
         state: None,
+        split: None,
     }
 }
 
@@ -59,19 +66,27 @@ fn replica(node: u64, terms: &[u64]) -> TestReplica {
 fn broken(moments: &[&[TestReplica]]) -> Option<&'static str> {
     let mut invariants = all();
     for (at, moment) in (0..).step_by(20).zip(moments) {
-        let seen = moment.iter().map(|one| ReplicaView {
+        let views = moment.iter().map(|one| ReplicaView {
             node: NodeId(one.node),
             incarnation: 1,
             replica: &one.facts,
             entries: &one.entries,
             changed: Some(1),
             state: one.state.clone(),
+            split: one.split.clone(),
         });
-        let moment = ClusterView {
+        let mut moment = ClusterView {
             at: Duration::from_millis(at),
-            shards: 1,
-            replicas: BTreeMap::from([(group(), seen.collect())]),
+            founded_shards: 1,
+            replicas: BTreeMap::new(),
         };
+        for view in views {
+            moment
+                .replicas
+                .entry(view.replica.group)
+                .or_default()
+                .push(view);
+        }
         let mut found = invariants
             .iter_mut()
             .map(|it: &mut Box<dyn Invariant>| it.check(&moment));
@@ -239,19 +254,98 @@ fn a_session_in_a_wrong_shard_is_found() {
         entries,
         changed: None,
         state: one.state.clone(),
+        split: None,
     };
     let mut moment = ClusterView {
         at: Duration::ZERO,
-        shards: 1,
+        founded_shards: 1,
         replicas: BTreeMap::from([(group(), vec![seen])]),
     };
-    let mut home = super::one_shard::OneShard;
+    let mut home = super::one_shard::OneShard::default();
     assert!(home.check(&moment).is_ok(), "there is only one shard");
-    moment.shards = 2;
+    moment.founded_shards = 2;
     assert!(
         home.check(&moment).is_err(),
         "the slot belongs to the second shard"
     );
+}
+
+/// The parent and the child of the first split, each with an empty state. The child has its first state and no entry.
+fn halves() -> [TestReplica; 2] {
+    let split = ShardTable::new(1).halve(ShardId(0)).unwrap();
+    let (mut parent, mut child) = (replica(1, &[1, 1]), replica(1, &[]));
+    let birth = Some(id(0, 1));
+    child.facts.group = GroupId::Shard(RegionId::new(1).unwrap(), split.child);
+    (
+        child.facts.applied,
+        child.facts.log.last,
+        child.facts.log.purged,
+    ) = (birth, birth, birth);
+    for (half, slots) in [(&mut parent, split.kept), (&mut child, split.given)] {
+        half.state = Some(StateHash {
+            applied: half.facts.applied,
+            hash: 1,
+            sessions: Vec::new(),
+        });
+        half.split = Some(SplitShard {
+            slots,
+            is_pruning: false,
+            foreign_row: None,
+            counted: BTreeMap::new(),
+            stored: BTreeMap::new(),
+        });
+    }
+    [parent, child]
+}
+
+#[test]
+fn a_half_may_have_rows_of_the_other_only_while_it_prunes() {
+    for (is_pruning, expected) in [(true, None), (false, Some("I-8 one shard"))] {
+        let mut moment = halves();
+        let child = moment[1].split.as_mut().unwrap();
+        child.foreign_row = Some(Key::Body(TenantId(1), SessionId::FIRST));
+        child.is_pruning = is_pruning;
+        assert_eq!(broken(&[&moment]), expected);
+    }
+}
+
+#[test]
+fn a_leader_that_serves_the_slots_of_its_child_is_found() {
+    let mut moment = halves();
+    moment[0].facts.has_lease = true;
+    assert_eq!(broken(&[&moment, &moment]), None);
+    moment[0].split = None;
+    assert_eq!(broken(&[&moment, &moment]), Some("I-8 one shard"));
+    moment[0].facts.log.last = Some(id(1, 3));
+    assert_eq!(
+        broken(&[&moment, &moment]),
+        None,
+        "it has yet to apply the split"
+    );
+}
+
+#[test]
+fn a_counter_that_differs_from_the_rows_of_its_half_is_found() {
+    let with = |counted: Option<u64>, stored: Option<u64>| {
+        let of = |live| {
+            (
+                TenantId(1),
+                Counts {
+                    live,
+                    ..Counts::default()
+                },
+            )
+        };
+        let mut moment = halves();
+        let child = moment[1].split.as_mut().unwrap();
+        child.counted.extend(counted.map(of));
+        child.stored.extend(stored.map(of));
+        broken(&[&moment])
+    };
+    assert_eq!((with(Some(2), Some(2)), with(None, Some(0))), (None, None));
+    for (counted, stored) in [(Some(2), Some(3)), (Some(2), None), (None, Some(1))] {
+        assert_eq!(with(counted, stored), Some("I-11 exact counters"));
+    }
 }
 
 #[test]

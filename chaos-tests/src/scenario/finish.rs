@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::future::join_all;
-use model::placement;
+use model::id::SessionId;
+use model::limits::DEFAULT_SHARDS;
+use model::placement::ShardTable;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
@@ -71,12 +73,9 @@ impl Scenario {
             budget: self.rules.recovery,
             ..self.client(self.target.gateways())
         };
-        let shards = self
-            .target
-            .shards()
-            .await
-            .unwrap_or(model::limits::DEFAULT_SHARDS);
-        self.write_everywhere(&client, shards, &mut audit).await;
+        let table = self.target.table().await;
+        let table = table.unwrap_or_else(|| ShardTable::new(DEFAULT_SHARDS));
+        self.write_everywhere(&client, &table, &mut audit).await;
         self.note("a write in each shard");
         for load in &mut self.loads {
             load.finish().await;
@@ -87,7 +86,7 @@ impl Scenario {
         self.count_creations(&mut audit).await;
         self.compare_replicas(&mut audit).await;
         self.scan_for_secrets(&mut audit).await;
-        self.conclude(audit, shards, quiet)
+        self.conclude(audit, &table, quiet)
     }
 
     /// Writes the report of a run that ended with a panic. It sends no more requests to the nodes.
@@ -99,7 +98,7 @@ impl Scenario {
         );
         let now = self.history.now();
         self.end_faults(now);
-        self.conclude(audit, model::limits::DEFAULT_SHARDS, now);
+        self.conclude(audit, &ShardTable::new(DEFAULT_SHARDS), now);
     }
 
     fn end_faults(&self, at: u64) {
@@ -109,17 +108,17 @@ impl Scenario {
     }
 
     /// Checks that every shard takes a write within the time for recovery.
-    async fn write_everywhere(&self, client: &Client, shards: u16, audit: &mut Audit) {
+    async fn write_everywhere(&self, client: &Client, table: &ShardTable, audit: &mut Audit) {
         let mut known_sessions: BTreeMap<u16, String> = BTreeMap::new();
         for operation in self.history.operations().into_iter().rev() {
             let deleted = operation.action == Action::Delete;
             if let (Ok(id), false) = (operation.session.parse(), deleted) {
-                let shard = shard_of(id, shards);
+                let shard = shard_of(id, table);
                 known_sessions.entry(shard).or_insert(operation.session);
             }
         }
         let deadline = Instant::now() + self.rules.recovery;
-        let writes = (0..shards).map(|shard| {
+        let writes = (0..table.shards()).map(|shard| {
             let put = known_sessions
                 .get(&shard)
                 .map(|session| audit.next(Action::Put, session));
@@ -141,7 +140,7 @@ impl Scenario {
                     let (operation, _) = client.perform(create).await;
                     let id = operation.session.parse();
                     if operation.is_acknowledged()
-                        && id.is_ok_and(|id| shard_of(id, shards) == shard)
+                        && id.is_ok_and(|id| shard_of(id, table) == shard)
                     {
                         return true;
                     }
@@ -283,7 +282,7 @@ impl Scenario {
 
     /// Runs the checkers on the history and writes the report. `quiet` is when the load ended, in microseconds of the
     /// history.
-    fn conclude(&mut self, mut audit: Audit, shards: u16, quiet: u64) -> Verdicts {
+    fn conclude(&mut self, mut audit: Audit, table: &ShardTable, quiet: u64) -> Verdicts {
         self.concluded = true;
         let operations = self.history.operations();
         let check = match self.rules.moves {
@@ -323,7 +322,7 @@ impl Scenario {
             let claim = format!("{met} writes succeeded after the first fault, at least {least}");
             coverage.claim(claim, met >= least);
         }
-        let gaps = checker::longest_gaps(&load, shards, first_fault.unwrap_or(0), quiet);
+        let gaps = checker::longest_gaps(&load, table, first_fault.unwrap_or(0), quiet);
         let longest = gaps.iter().max_by_key(|(_, gap)| **gap);
         let longest_gap = longest.map_or((String::new(), Duration::ZERO), |(shard, gap)| {
             (shard.clone(), *gap)
@@ -426,8 +425,8 @@ impl Drop for Scenario {
     }
 }
 
-fn shard_of(id: model::id::SessionId, shards: u16) -> u16 {
-    placement::shard_of(id.slot(), shards).0
+fn shard_of(id: SessionId, table: &ShardTable) -> u16 {
+    table.shard_of(id.slot()).0
 }
 
 /// The labels of the injected faults, each once.

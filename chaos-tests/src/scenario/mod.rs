@@ -28,7 +28,7 @@ use crate::checker::coverage::Coverage;
 use crate::faults::Injected;
 use crate::history::History;
 use crate::target::Target;
-use crate::workload::{Client, Document, Mix, RunningLoad};
+use crate::workload::{Client, Document, Mix, Names, RunningLoad};
 use sampler::Sampler;
 
 /// An entry on the timeline of a run: a fault, or a note for the reader.
@@ -98,6 +98,7 @@ pub struct Scenario {
     document: Arc<Document>,
     /// Bodies of error answers, for the scan for secrets.
     errors: Arc<Mutex<Vec<u8>>>,
+    names: Option<Names>,
     timeline: Mutex<Vec<TimelineEntry>>,
     coverage: Mutex<Coverage>,
     sampler: Sampler,
@@ -144,6 +145,7 @@ impl Scenario {
             begun: Instant::now(),
             document: Arc::new(Document::new(seed)),
             errors: Arc::default(),
+            names: None,
             timeline: Mutex::default(),
             coverage: Mutex::default(),
             sampler: Sampler::start(target.clone(), Arc::clone(&history)),
@@ -182,7 +184,13 @@ impl Scenario {
             document: Arc::clone(&self.document),
             history: Arc::clone(&self.history),
             errors: Arc::clone(&self.errors),
+            names: self.names.clone(),
         }
+    }
+
+    /// Lets the clients that begin from now on work [by name](Client::names).
+    pub fn use_names(&mut self) {
+        self.names.get_or_insert_default();
     }
 
     /// Starts a load on all gateways. It continues until the end of the run.

@@ -10,7 +10,6 @@ use rand::Rng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 
-use super::lab::shard;
 use super::plan::{Plan, Style, rng};
 use super::world::World;
 
@@ -61,7 +60,14 @@ impl World {
         if !self.decay.is_on || !self.decay.dice.random_ratio(1, FAULTS) {
             return;
         }
-        let groups = self.groups();
+        self.damage_one_of(&self.groups());
+    }
+
+    /// Damages a value or the snapshot of a replica of one of these groups, in a run that has this fault.
+    pub(super) fn damage_one_of(&mut self, groups: &[GroupId]) {
+        if !self.decay.is_on {
+            return;
+        }
         let running = self.running();
         let dice = &mut self.decay.dice;
         let (Some(group), Some(node)) = (groups.choose(dice), running.choose(dice)) else {
@@ -109,7 +115,7 @@ impl World {
     }
 
     fn groups(&self) -> Vec<GroupId> {
-        let shards = (0..self.lab.plan.shards).map(shard);
+        let shards = self.lab.shards().into_iter();
         shards.chain([GroupId::Meta]).collect()
     }
 }

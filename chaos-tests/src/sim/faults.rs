@@ -11,10 +11,9 @@ use rand::seq::IndexedRandom as _;
 use storage::disk::CrashKeeps;
 
 use super::decay::DECAY;
-use super::lab::shard;
 use super::plan::Style;
 use super::world::{Action, World};
-use super::{moves, regions};
+use super::{moves, regions, splits};
 use crate::invariants::Violation;
 
 /// A kind of fault.
@@ -202,7 +201,7 @@ const fn faults_of(style: Style) -> &'static [Fault] {
         Style::Regions => REGIONS,
         Style::Locks => LOCKS,
         Style::Records => RECORDS,
-        Style::Outages | Style::Upgrade => &[],
+        Style::Outages | Style::Upgrade | Style::Splits => &[],
         Style::Growth => &[Kill, PowerCut, CutPair, PurgeLogs],
     }
 }
@@ -239,10 +238,12 @@ pub fn missing(seeds: u64, style: Option<Style>, have: impl Fn(&str) -> bool) ->
         Some(Style::Locks) => &regions::locks::REQUIRED_EVENTS,
         Some(Style::Moves) => &moves::REQUIRED_EVENTS,
         Some(Style::Records) => &regions::records::REQUIRED_EVENTS,
-        Some(Style::Outages | Style::Growth | Style::Upgrade) => &[],
+        Some(Style::Outages | Style::Growth | Style::Upgrade | Style::Splits) => &[],
         _ => &[DECAY, super::large::DELTAS],
     };
+    let kills = (style == Some(Style::Splits)).then(splits::script::required_events);
     names
+        .chain(kills.into_iter().flatten())
         .chain(others.iter().map(|name| (*name).to_owned()))
         .filter(|name| !have(name))
         .collect()
@@ -439,7 +440,7 @@ impl World {
             let millis = self.dice.random_range(800..=2500);
             self.schedule(millis, Action::Heal(ways));
         }
-        let mut groups: Vec<_> = (0..self.lab.plan.shards).map(shard).collect();
+        let mut groups = self.lab.shards();
         groups.extend(self.voters().into_keys().filter(|group| group.is_records()));
         let delay = if cut { 500 } else { 0 };
         for machine in self

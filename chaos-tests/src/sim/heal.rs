@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use interface::{NoPermit, ReadReply, ReadRequest, Sessions as _, WriteRequest};
 use model::id::{GroupId, NodeId, RequestId, SessionId, SessionKey, TenantId, Version};
+use model::placement::ShardTable;
 use model::rebalance::REPLICAS;
 use model::time::Clock as _;
 use rand::Rng as _;
 use tokio::time::Instant;
 
 use super::clients::{TENANT, new_session_id, op};
-use super::lab::{Lab, group_of};
+use super::lab::{Lab, region};
 use super::members::Reason;
 use super::plan::Style;
 use super::record::{Change, Content, End, Op, Request};
@@ -56,6 +57,7 @@ impl World {
         });
         self.end_copies();
         self.end_moves();
+        self.splits.awaited = None;
         let nodes = self.nodes();
         for from in &nodes {
             for to in &nodes {
@@ -150,9 +152,10 @@ impl World {
     /// Writes to every shard, and reads the result through every node. Returns what does not work.
     async fn serves(&mut self) -> Option<String> {
         let endpoints = self.lab.all_endpoints();
-        for number in 0..self.lab.plan.shards {
+        let table = self.lab.table(region());
+        for number in 0..table.shards() {
             let group = super::lab::shard(number);
-            let (session, request) = self.probe(group);
+            let (session, request) = self.probe(&table, group);
             let (_, endpoint) = endpoints.get(usize::from(number) % endpoints.len().max(1))?;
             let not_after = endpoint.clock.now().plus(Duration::from_secs(1));
             let request = WriteRequest {
@@ -183,10 +186,10 @@ impl World {
     }
 
     /// A new session in this shard, and the request that creates it.
-    fn probe(&mut self, group: GroupId) -> (SessionId, WriteRequest) {
+    fn probe(&mut self, table: &ShardTable, group: GroupId) -> (SessionId, WriteRequest) {
         let session = loop {
             let session = new_session_id(&mut self.dice);
-            if group_of(session, self.lab.plan.shards) == group {
+            if table.group_of(session, region()) == group {
                 break session;
             }
         };

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::id::{GroupId, NodeId, RegionId, SessionId, ShardId};
+use model::id::{GroupId, NodeId, RegionId, ShardId};
+use model::placement::{ShardTable, shard_groups};
 use model::time::UnixMillis;
 use parking_lot::Mutex;
 use raft::host::Host;
@@ -94,6 +95,8 @@ pub(super) struct Lab {
     pub(super) month_events: Mutex<MonthEvents>,
     pub(super) coverage: Coverage,
     pub(super) installs: InstallWatch,
+    /// The newest table of each region that a node has shown.
+    tables: Mutex<BTreeMap<RegionId, ShardTable>>,
     /// Background tasks of nodes and faults.
     pub(super) tasks: TaskTracker,
     /// Only used by runs with several regions.
@@ -128,6 +131,7 @@ impl Lab {
             month_events: Mutex::default(),
             coverage: Coverage::default(),
             installs: InstallWatch::default(),
+            tables: Mutex::default(),
             tasks: TaskTracker::new(),
             regions: regions::Shared::default(),
         })
@@ -136,6 +140,28 @@ impl Lab {
     /// The time of a perfect clock.
     pub(super) fn true_time(&self) -> UnixMillis {
         clock::true_time(self.plan.begin, self.began)
+    }
+
+    /// The newest table of a region that any node has or had.
+    pub(super) fn table(&self, region: RegionId) -> ShardTable {
+        let mut tables = self.tables.lock();
+        let newest = tables
+            .entry(region)
+            .or_insert_with(|| ShardTable::new(self.plan.shards));
+        for endpoint in self.endpoints.lock().values() {
+            let map = Arc::clone(&endpoint.host.map().borrow());
+            if let Some(record) = map.regions.get(&region)
+                && record.shards > newest.shards()
+            {
+                *newest = record.table();
+            }
+        }
+        newest.clone()
+    }
+
+    /// The groups of the shards of [`region`], by its newest table.
+    pub(super) fn shards(&self) -> Vec<GroupId> {
+        shard_groups(region(), self.table(region()).shards()).collect()
     }
 
     /// All nodes that clients can reach.
@@ -168,9 +194,4 @@ pub(super) fn region() -> RegionId {
 /// The group of a shard.
 pub(super) fn shard(number: u16) -> GroupId {
     GroupId::Shard(region(), ShardId(number))
-}
-
-/// The group of a session.
-pub(super) fn group_of(session: SessionId, shards: u16) -> GroupId {
-    model::placement::birth_group(session, shards)
 }

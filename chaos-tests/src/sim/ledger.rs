@@ -28,7 +28,7 @@ use model::time::UnixMillis;
 use service::Service;
 
 use super::clients::TENANT;
-use super::lab::{Lab, group_of, region};
+use super::lab::{Lab, region};
 use super::record::{End, Request};
 use crate::invariants::Violation;
 
@@ -86,6 +86,8 @@ pub(super) fn months(from: UnixMillis, to: UnixMillis) -> impl Iterator<Item = M
 }
 
 fn bounds(lab: &Lab) -> Bounds {
+    // A shard loses slots and gains none. So a session's last shard has served it ever since that shard exists.
+    let table = lab.table(region());
     let told = lab.month_events.lock();
     let mut bounds = Bounds {
         must: told.written.clone(),
@@ -101,7 +103,7 @@ fn bounds(lab: &Lab) -> Bounds {
         let possible: Vec<Month> = months(from, to).collect();
         let found = matches!(op.end, End::Found { .. }) && matches!(op.kind, Request::Read);
         if let ([month], true) = (possible.as_slice(), found) {
-            let group = group_of(op.session, lab.plan.shards);
+            let group = table.group_of(op.session, region());
             let reached = told.reached.get(&(group, *month));
             if reached.is_some_and(|heard| *heard < op.began) {
                 bounds.must.insert((*month, op.session));
@@ -232,7 +234,7 @@ async fn check_session_limit(lab: &Lab, service: &Arc<Service>) -> Result<(), Vi
     let last_days = days.values().filter_map(|region| region.last());
     let live: u64 = last_days.map(|day| day.figures.live).sum();
     let most = u64::try_from(lab.plan.sessions.saturating_sub(1)).unwrap_or(u64::MAX);
-    if live > most.saturating_mul(lab.plan.shards.into()) {
+    if live > most.saturating_mul(lab.table(region()).shards().into()) {
         let text =
             format!("there are {live} live sessions, but each shard may have at most {most}");
         return Err(violation(text));

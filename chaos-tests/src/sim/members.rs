@@ -16,7 +16,7 @@ use storage::disk::CrashKeeps;
 
 use super::faults::Fault;
 use super::heal::are_enough;
-use super::lab::{region, shard};
+use super::lab::region;
 use super::machine::{Machine, address};
 use super::world::{Action, DiskLoss, World, chain};
 use crate::invariants::Violation;
@@ -135,7 +135,7 @@ impl World {
 
     /// Whether the cluster is complete, every shard has a leader, and nothing is scheduled.
     pub(super) fn is_calm(&self) -> bool {
-        let mut shards = (0..self.lab.plan.shards).map(shard);
+        let mut shards = self.lab.shards().into_iter();
         self.only_fault_is_scheduled()
             && self.is_whole()
             && shards.all(|group| self.leader(group).is_some())
@@ -439,7 +439,7 @@ impl World {
         let mut nodes: BTreeSet<NodeId> = self.machines.keys().copied().collect();
         nodes.remove(&old);
         // The shards, the meta group and the directory.
-        let groups = usize::from(self.lab.plan.shards) + 2;
+        let groups = self.lab.shards().len() + 2;
         let mut placed: BTreeMap<GroupId, bool> = BTreeMap::new();
         for machine in self.machines.values() {
             let Some(host) = machine.host() else { continue };

@@ -15,6 +15,7 @@
 //! | `faults.rs`, `links.rs`, `disk_faults.rs`, `decay.rs`, `files.rs` | the faults |
 //! | `members.rs`, `machine_copies.rs`, `steps.rs` | nodes that join and leave; copied machines; deaths at steps |
 //! | `moves.rs` | drained and lost nodes, and the replicas that move because of them |
+//! | `splits` | shards that split during these faults, and kills at each step of a split |
 //! | `clients.rs`, `record.rs`, `oracle.rs` | the clients, their operations, and the rules for these |
 //! | `ledger.rs` | compares the bill with the operations |
 //! | `observe.rs` | collects what the invariants check |
@@ -53,6 +54,7 @@ mod panics;
 mod plan;
 mod record;
 mod regions;
+mod splits;
 mod steps;
 mod trace;
 mod world;
@@ -73,6 +75,7 @@ pub use faults::missing as missing_faults;
 pub use lab::Credentials;
 use lab::Lab;
 pub use plan::{Plan, Style};
+pub use splits::{CHILD_FROM_SNAPSHOT, LIST_ACROSS_SPLIT, LOSS_AT_SPLIT, SPLIT_ENDED, Splits};
 use world::{Action, World};
 
 /// Time limit until all groups have leaders.
@@ -97,7 +100,7 @@ pub struct Outcome {
     pub passed: Duration,
 }
 
-/// Runs a seed. The result has up to `keep` of the last events.
+/// Runs a seed without splits. The result has up to `keep` of the last events.
 ///
 /// # Panics
 /// A runtime cannot be created.
@@ -162,6 +165,7 @@ async fn play(lab: &Arc<Lab>) -> Result<(), Violation> {
     if !lab.plan.regions.is_empty() {
         return regions::play(lab, &mut world).await;
     }
+    let lister = Box::pin(splits::Lister::start(lab)).await?;
     let stop = CancellationToken::new();
     let pool = SessionPool::new(lab);
     let mut clients = JoinSet::new();
@@ -176,14 +180,20 @@ async fn play(lab: &Arc<Lab>) -> Result<(), Violation> {
         clients.spawn(client.run());
     }
     world.add_spare_nodes();
-    world.schedule(300, Action::Fault);
-    let end = Instant::now() + lab.plan.faults;
-    world.until(end).await?;
+    if lab.plan.style == Style::Splits {
+        Box::pin(splits::script::play(&mut world)).await?;
+    } else {
+        world.schedule(300, Action::Fault);
+        world.schedule_split();
+        world.pass(lab.plan.faults).await?;
+    }
     world.heal().await?;
+    world.until_splits_end().await?;
     // The clients work for a moment without faults, then they stop.
     let end = Instant::now() + Duration::from_millis(500);
     world.until(end).await?;
     stop.cancel();
+    lister.finish().await?;
     let limit = Instant::now() + CLIENTS_TIMEOUT;
     while !clients.is_empty() {
         while clients.try_join_next().is_some() {}

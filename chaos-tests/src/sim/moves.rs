@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::id::{GroupId, NodeId};
+use model::id::{GroupId, NodeId, ShardId};
 use model::meta::NodePhase;
 use model::placement::all_groups;
 use rand::Rng as _;
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::faults::Fault;
 use super::heal::not_recovered;
-use super::lab::{region, shard};
+use super::lab::region;
 use super::machine::Machine;
 use super::plan::{Plan, Style, rng};
 use super::world::{Action, World};
@@ -165,10 +165,7 @@ impl World {
                 if has_returned && moves.returned.insert(Life::of(&replica, machine.node, 0)) {
                     coverage.count(RETURNED);
                 }
-                if !replica.ready
-                    || !replica.is_membership_settled
-                    || !is_shard(&self.lab.plan, replica.group)
-                {
+                if !replica.ready || !replica.is_membership_settled || !is_shard(replica.group) {
                     continue;
                 }
                 let before = moves.voters.insert(replica.group, replica.voters.clone());
@@ -242,7 +239,7 @@ impl World {
             self.undrain(node);
             return Some(format!("{node} is still drained"));
         }
-        let voters = self.voters();
+        let (voters, shards) = (self.voters(), self.lab.table(region()).shards());
         for machine in self.machines.values() {
             let (node, Some(host)) = (machine.node, machine.host()) else {
                 return Some(format!("{} does not run", machine.node));
@@ -251,12 +248,12 @@ impl World {
                 return Some(format!("{node} sees a move: {moving:?}"));
             }
             let has: BTreeSet<GroupId> = host.inspect().iter().map(|it| it.group).collect();
-            for group in all_groups(region(), self.lab.plan.shards).chain([GroupId::Meta]) {
+            for group in all_groups(region(), shards).chain([GroupId::Meta]) {
                 let Some(voters) = voters.get(&group) else {
                     return Some(format!("{group} has no leader"));
                 };
                 // Every node has the meta group and the directory.
-                let should = !is_shard(&self.lab.plan, group) || voters.contains(&node);
+                let should = !is_shard(group) || voters.contains(&node);
                 if has.contains(&group) != should {
                     return Some(format!(
                         "{group} has the voters {voters:?}, and {node} has {has:?}"
@@ -268,6 +265,6 @@ impl World {
     }
 }
 
-fn is_shard(plan: &Plan, group: GroupId) -> bool {
-    (0..plan.shards).map(shard).any(|it| it == group)
+fn is_shard(group: GroupId) -> bool {
+    matches!(group, GroupId::Shard(_, shard) if shard != ShardId::DIRECTORY)
 }

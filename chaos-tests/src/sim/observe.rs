@@ -5,11 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::id::{GroupId, NodeId};
+use model::state::StateError;
 use raft::host::{InspectedReplica, StateHash};
 use storage::log::LogId;
 use tokio::time::Instant;
 
 use super::machine::Machine;
+use crate::invariants::split_shard::SplitShard;
 use crate::invariants::{self, ClusterView, Invariant, Life, ReplicaView, Violation};
 
 /// The entries of a log by index, each with its id and a hash of its payload.
@@ -18,7 +20,7 @@ type Entries = BTreeMap<u64, (LogId, u64)>;
 /// The invariants of a run, and what they have been shown.
 pub(super) struct Observer {
     began: Instant,
-    shards: u16,
+    founded_shards: u16,
     invariants: Vec<Box<dyn Invariant>>,
     logs: BTreeMap<Life, Entries>,
     /// The last applied entry when the state of each replica was last hashed.
@@ -34,13 +36,14 @@ struct Observation {
     replica: InspectedReplica,
     changed: Option<u64>,
     state: Option<StateHash>,
+    split: Option<SplitShard>,
 }
 
 impl Observer {
-    pub(super) fn new(shards: u16) -> Self {
+    pub(super) fn new(founded_shards: u16) -> Self {
         Self {
             began: Instant::now(),
-            shards,
+            founded_shards,
             invariants: invariants::all(),
             logs: BTreeMap::new(),
             hashed: BTreeMap::new(),
@@ -69,6 +72,12 @@ impl Observer {
                 // Hashing damaged state would find the damage, which the node must do itself.
                 let readable = states && !machine.state.is_damaged(replica.group.to_raw());
                 let state = self.state(life, &replica, readable)?;
+                let split = if state.is_some() && replica.group.region().is_some() {
+                    SplitShard::read(&replica.raw_view())
+                        .map_err(|error| unreadable(life, &error))?
+                } else {
+                    None
+                };
                 for (node, index) in &replica.acknowledged {
                     let known = self.acknowledged.entry((replica.group, *node)).or_default();
                     *known = (*known).max(*index);
@@ -79,12 +88,13 @@ impl Observer {
                     replica,
                     changed,
                     state,
+                    split,
                 });
             }
         }
         let mut moment = ClusterView {
             at: self.began.elapsed(),
-            shards: self.shards,
+            founded_shards: self.founded_shards,
             replicas: BTreeMap::new(),
         };
         for look in &looks {
@@ -99,6 +109,7 @@ impl Observer {
                 entries,
                 changed: look.changed,
                 state: look.state.clone(),
+                split: look.split.clone(),
             });
         }
         for invariant in &mut self.invariants {
@@ -172,10 +183,12 @@ impl Observer {
             return Ok(None);
         }
         self.hashed.insert(life, replica.applied);
-        let state = replica.state().map_err(|error| Violation {
-            id: "the state can be read",
-            text: format!("{} of {}: {error}", life.group, life.node),
-        })?;
+        let state = replica.state().map_err(|error| unreadable(life, &error))?;
         Ok(Some(state))
     }
+}
+
+fn unreadable(life: Life, error: &StateError) -> Violation {
+    let text = format!("{} of {}: {error}", life.group, life.node);
+    Violation::new("the state can be read", text)
 }

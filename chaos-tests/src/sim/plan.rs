@@ -55,11 +55,13 @@ pub enum Style {
     Growth,
     /// Three regions of format 14 are upgraded, and the first is lost for good.
     Upgrade,
+    /// One shard becomes seven. At each step of a split in turn, a leader, a follower or all nodes are killed.
+    Splits,
 }
 
 impl Style {
     /// All styles.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Mixed,
         Self::Crashes,
         Self::Links,
@@ -77,6 +79,7 @@ impl Style {
         Self::Outages,
         Self::Growth,
         Self::Upgrade,
+        Self::Splits,
     ];
     /// Number of styles, from the first one on, in which a node is replaced only if its disk is lost.
     const OF_A_FIXED_CLUSTER: usize = 7;
@@ -112,8 +115,10 @@ pub struct Plan {
     pub style: Style,
     /// Number of nodes at the start.
     pub nodes: u64,
-    /// Number of shards in each region.
+    /// Number of shards in each region at the start.
     pub shards: u16,
+    /// Whether shards are split.
+    pub splits: bool,
     /// Number of nodes in each region, also in those that are added later. Empty if there is only one region.
     pub regions: Vec<u64>,
     /// Length of the phase with faults.
@@ -177,6 +182,7 @@ impl Plan {
             regions: Vec::new(),
             nodes: if five { 5 } else { 3 },
             shards: if dice.random_ratio(1, 3) { 1 } else { 2 },
+            splits: false,
             faults: Duration::from_millis(dice.random_range(6_000..=14_000)),
             fault_gap: if dice.random_ratio(1, 2) {
                 30..=700
@@ -199,7 +205,7 @@ impl Plan {
                 MONTH_END.minus(before)
             },
         };
-        plan.with_moves().with_regions()
+        plan.with_moves().with_regions().with_split_script()
     }
 }
 

@@ -19,12 +19,13 @@ use tokio::time::{Instant, sleep_until};
 
 use super::decay::Decay;
 use super::faults::Fault;
-use super::lab::{Lab, shard};
+use super::lab::{Lab, region, shard};
 use super::machine::{Machine, address};
 use super::members::{Join, Members, Reason};
 use super::moves::Moves;
 use super::observe::Observer;
 use super::plan::rng;
+use super::splits::Splitting;
 use crate::invariants::Violation;
 
 /// The states of replicas are checked at each n-th check.
@@ -63,6 +64,8 @@ pub(super) enum Action {
     EndCopy(NodeId),
     /// Kills a node at the step for which this fault has waited.
     Kill(NodeId, Fault),
+    /// The operator asks for one more shard.
+    Split,
 }
 
 /// What a disk has lost.
@@ -97,6 +100,7 @@ pub(super) struct World {
     looks: u64,
     pub(super) members: Members,
     pub(super) moves: Moves,
+    pub(super) splits: Splitting,
     /// Additional time until the next fault, in milliseconds.
     pub(super) extra_gap: u64,
     /// The fault that waits for a step.
@@ -127,6 +131,7 @@ impl World {
             looks: 0,
             members: Members::default(),
             moves: Moves::default(),
+            splits: Splitting::default(),
             extra_gap: 0,
             awaited_step: None,
         }
@@ -207,7 +212,7 @@ impl World {
 
     /// A random shard.
     pub(super) fn any_shard(&mut self) -> GroupId {
-        shard(self.dice.random_range(0..self.lab.plan.shards))
+        shard(self.dice.random_range(0..self.lab.table(region()).shards()))
     }
 
     /// Starts a node. If its disk has lost something and it is refused, it is replaced.
@@ -295,6 +300,7 @@ impl World {
                 self.carry_out(todo).await?;
             }
             self.ended_nodes()?;
+            self.follow_splits();
             self.follow_members().await?;
             self.follow_steps();
             self.follow_moves();
@@ -311,6 +317,7 @@ impl World {
             tokio::select! {
                 biased;
                 () = self.lab.installs.next() => {}
+                () = self.until_awaited_step(), if self.splits.awaited.is_some() => {}
                 () = sleep_until(due.min(now + self.lab.plan.look_interval()).min(end)) => {}
             }
         }
@@ -342,7 +349,9 @@ impl World {
     async fn carry_out(&mut self, todo: Action) -> Result<(), Violation> {
         match todo {
             Action::Fault => {
-                self.fault().await?;
+                if !self.splits.holds_faults() {
+                    self.fault().await?;
+                }
                 let gap = self.dice.random_range(self.lab.plan.fault_gap.clone());
                 let gap = gap + std::mem::take(&mut self.extra_gap);
                 self.schedule(gap, Action::Fault);
@@ -380,6 +389,7 @@ impl World {
             Action::StartCopy(name) => self.start_copy(name).await,
             Action::EndCopy(name) => self.end_copy(name),
             Action::Kill(node, fault) => self.kill_at_step(node, fault),
+            Action::Split => self.request_split(),
         }
         Ok(())
     }

@@ -4,6 +4,7 @@
 //! The outcome follows from all tries. A write is *unknown* if a try may have reached the store and no later try says
 //! how it ended. It *fails* if every try was refused.
 
+use std::collections::HashMap;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +29,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// received the request.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(400);
 
+/// The names of sessions, by their ids.
+pub type Names = Arc<Mutex<HashMap<String, String>>>;
+
 /// A client. All operations of a run share its settings.
 #[derive(Clone, Debug)]
 pub struct Client {
@@ -47,6 +51,9 @@ pub struct Client {
     pub history: Arc<History>,
     /// Bodies of error answers.
     pub errors: Arc<Mutex<Vec<u8>>>,
+    /// If set, the client creates sessions under new names, and addresses those by name. It must delete none of them,
+    /// because a later `PUT` would make another session.
+    pub names: Option<Names>,
 }
 
 /// An operation to be carried out.
@@ -245,11 +252,22 @@ impl Client {
         if done.shown != Some(Shown::Done) {
             return done;
         }
+        // The entity tag of an answer by name ends with the session's id.
+        let named = text(headers, "etag")
+            .and_then(|tag| Some(tag.trim_matches('"').split_once('@')?.1.to_owned()));
         match ask.action {
             Action::Create => {
-                let place = text(headers, "location").unwrap_or_default();
+                let place = text(headers, "location").or(named).unwrap_or_default();
                 let id = place.rsplit('/').next().unwrap_or_default();
                 id.clone_into(&mut done.session);
+                if let Some(names) = &self.names {
+                    names
+                        .lock()
+                        .insert(id.to_owned(), self.document.name(ask.client, ask.number));
+                }
+            }
+            _ if named.as_ref().is_some_and(|id| *id != ask.session) => {
+                done.broken = Some(format!("its name belongs to another session: {named:?}"));
             }
             Action::Read | Action::ReadLocal => {
                 let staleness = text(headers, "psp-staleness-ms");
@@ -267,7 +285,7 @@ impl Client {
 
     fn request(&self, ask: &ClientRequest, operation: &Operation) -> RequestBuilder {
         let name = self.document.name(ask.client, ask.number);
-        let (method, mut body) = match ask.action {
+        let (mut method, mut body) = match ask.action {
             Action::Create => (Method::POST, self.document.first_body(&name, ask.bytes)),
             Action::Put | Action::PutIfMatch => (Method::PUT, self.document.body(&name, ask.bytes)),
             Action::Patch => (Method::PATCH, json!({"tags": [&name]})),
@@ -283,7 +301,15 @@ impl Client {
             body["timestamps"] = json!({"expires": at});
         }
         let mut url = format!("{}/api/v2/sessions", operation.gateway);
-        if !ask.session.is_empty() {
+        let known = self
+            .names
+            .as_ref()
+            .and_then(|names| names.lock().get(&ask.session).cloned());
+        if self.names.is_some() && ask.action == Action::Create {
+            (method, url) = (Method::PUT, format!("{url}/@{name}"));
+        } else if let Some(known) = known {
+            url = format!("{url}/@{known}");
+        } else if !ask.session.is_empty() {
             url = format!("{url}/{}", ask.session);
         }
         if ask.action == Action::ReadLocal {

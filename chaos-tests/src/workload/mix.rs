@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use model::id::{SessionId, Version};
 use model::limits::DEFAULT_SHARDS;
-use model::placement::shard_of;
+use model::placement::founding_shard;
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -225,9 +225,10 @@ impl SessionPool {
     }
 }
 
+/// The shard that had a session when its region was founded. The halves of a split share its load.
 fn shard_of_id(id: &str) -> Option<u32> {
     let id: SessionId = id.parse().ok()?;
-    Some(u32::from(shard_of(id.slot(), DEFAULT_SHARDS).0))
+    Some(u32::from(founding_shard(id.slot(), DEFAULT_SHARDS).0))
 }
 
 struct Shared {

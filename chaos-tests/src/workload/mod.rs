@@ -14,16 +14,16 @@ pub mod document;
 pub mod mix;
 pub mod writer;
 
-pub use client::{Client, ClientRequest};
+pub use client::{Client, ClientRequest, Names};
 pub use document::Document;
 pub use mix::{Mix, RunningLoad};
 pub use writer::{Writer, create};
 
 use model::id::Version;
 
-/// The version in an entity tag such as `"1.7"` or `"1.7-zstd"`.
+/// The version in an entity tag such as `"1.7"`, `"1.7-zstd"` or `"1.7@ID"`.
 #[must_use]
 pub fn version(tag: &str) -> Option<Version> {
     let tag = tag.trim_matches('"');
-    tag.split('-').next()?.parse().ok()
+    tag.split(['-', '@']).next()?.parse().ok()
 }

@@ -1,5 +1,5 @@
 //! Runs seeds of the simulation: new ones for a minute, those that once found bugs, some with several regions, some in
-//! which replicas move, some with locks, and some twice to compare their traces.
+//! which replicas move, some with locks, some with splits, and some twice to compare their traces.
 //!
 //! Each run uses the same seeds, from 1 on. `SEED=n` starts with another seed, `SECONDS=600` runs longer. For
 //! campaigns, there is the program `simulate`.
@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use chaos_tests::sim::{self, Credentials, Outcome, Plan, Style};
+use chaos_tests::sim::{self, Credentials, Outcome, Plan, Splits, Style};
+use clap::ValueEnum as _;
 use kit::variable;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -31,14 +32,20 @@ const LOCK_SEEDS: RangeInclusive<u64> = 1..=8;
 /// Events that only one seed in ten or fewer has. Campaigns check them.
 const RARE: [&str; 2] = ["fault LateMasterKey", "lost branch stayed as a conflict"];
 
-/// Runs a seed that must pass. `what` names the bug that it once found.
-fn holds(seed: u64, credentials: &Arc<Credentials>, what: &str) -> Outcome {
-    let outcome = sim::run(seed, credentials, MAX_EVENTS);
-    let violation = &outcome.violation;
+/// Runs a plan that must pass. `what` names the bug that it once found.
+fn holds(plan: &Plan, credentials: &Arc<Credentials>, what: &str) -> Outcome {
+    let outcome = sim::run_plan(plan, credentials, MAX_EVENTS);
+    let (seed, violation) = (plan.seed, &outcome.violation);
+    let style = plan
+        .style
+        .to_possible_value()
+        .expect("each style has a name");
+    let splits = if plan.splits { "always" } else { "never" };
     assert!(
         violation.is_none(),
-        "{}\nseed {seed} ({what}): {violation:?}\nrepeat it: cargo run -p chaos-tests --bin simulate -- --seeds {seed} --trace",
-        outcome.tail
+        "{}\nseed {seed} ({what}): {violation:?}\nrepeat it: cargo run -p chaos-tests --bin simulate -- --seeds {seed} --style {} --splits {splits} --trace",
+        outcome.tail,
+        style.get_name()
     );
     outcome
 }
@@ -52,6 +59,9 @@ fn the_same_seed_gives_the_same_trace() {
         assert_eq!(one.trace, other.trace, "seed {seed}");
         assert!(one.trace.1 > 1_000, "the run has hardly any events");
     }
+    let plan = Plan::new(11).with_splits(Splits::Always);
+    let [one, other] = [(); 2].map(|()| sim::run_plan(&plan, &credentials, 0).trace);
+    assert_eq!(one, other, "seed 11 with splits");
     let (one, other) = (sim::run(11, &credentials, 0), sim::run(12, &credentials, 0));
     assert_ne!(
         one.trace, other.trace,
@@ -67,7 +77,7 @@ macro_rules! found {
         fn $bug() {
             let credentials = Credentials::make();
             for seed in [$($seed),+] {
-                holds(seed, &credentials, stringify!($bug));
+                holds(&Plan::new(seed), &credentials, stringify!($bug));
             }
         })+
     };
@@ -104,63 +114,125 @@ found! {
 
 #[test]
 fn runs_with_several_regions_hold() {
-    style_holds(Style::Regions, "regions", REGION_SEEDS);
+    style_holds(Style::Regions, REGION_SEEDS);
 }
 
 #[test]
 fn runs_in_which_replicas_move_hold() {
-    style_holds(Style::Moves, "moves", MOVE_SEEDS);
+    style_holds(Style::Moves, MOVE_SEEDS);
 }
 
 #[test]
 fn runs_with_locks_hold() {
-    style_holds(Style::Locks, "locks", LOCK_SEEDS);
+    style_holds(Style::Locks, LOCK_SEEDS);
 }
 
 #[test]
 fn runs_with_records_hold_with_more_seeds() {
-    style_holds(Style::Records, "records", 1..=8);
+    style_holds(Style::Records, 1..=8);
 }
 
 #[test]
 fn runs_that_lose_each_region_hold_with_more_seeds() {
-    style_holds(Style::Outages, "outages", 1..=2);
+    style_holds(Style::Outages, 1..=2);
 }
 
 #[test]
 fn runs_in_which_regions_come_and_go_hold_with_more_seeds() {
-    style_holds(Style::Growth, "growth", 1..=6);
+    style_holds(Style::Growth, 1..=6);
 }
 
 #[test]
 fn runs_that_upgrade_and_lose_the_first_region_hold_with_more_seeds() {
-    style_holds(Style::Upgrade, "upgrade", 1..=2);
+    style_holds(Style::Upgrade, 1..=2);
 }
 
-/// Runs seeds of one style, which must pass and together have all its faults. `name` is the style's name in `simulate`.
-fn style_holds(style: Style, name: &str, seeds: RangeInclusive<u64>) {
+#[test]
+fn runs_with_a_kill_at_each_step_of_a_split_hold() {
+    style_holds(Style::Splits, 0..=7);
+}
+
+#[test]
+fn runs_that_split_during_faults_hold() {
+    let styles = [
+        Style::Mixed,
+        Style::Crashes,
+        Style::Snapshots,
+        Style::Steps,
+        Style::Moves,
+    ];
+    splits_hold(&styles, 1..=2, &[sim::LIST_ACROSS_SPLIT]);
+}
+
+#[test]
+fn runs_that_split_in_several_regions_hold() {
+    splits_hold(&[Style::Regions], 1..=4, &[]);
+}
+
+#[test]
+fn runs_that_split_during_faults_hold_with_more_seeds() {
+    let styles = [
+        Style::Disks,
+        Style::Snapshots,
+        Style::Members,
+        Style::Steps,
+        Style::Files,
+        Style::Moves,
+    ];
+    splits_hold(&styles, 3..=10, &[sim::CHILD_FROM_SNAPSHOT]);
+}
+
+#[test]
+fn runs_that_split_in_several_regions_hold_with_more_seeds() {
+    splits_hold(
+        &[Style::Regions, Style::Locks, Style::Records],
+        5..=10,
+        &[sim::LOSS_AT_SPLIT],
+    );
+}
+
+/// Runs plans that must pass, two at a time. Returns the names of what has happened in them.
+fn plans_hold(plans: Vec<Plan>) -> BTreeSet<String> {
     let credentials = Credentials::make();
-    let left = Mutex::new(seeds.collect::<Vec<_>>());
+    let left = Mutex::new(plans);
     let seen: Mutex<BTreeSet<String>> = Mutex::default();
     let work = || loop {
-        let Some(seed) = left.lock().pop() else {
+        let Some(plan) = left.lock().pop() else {
             return;
         };
-        let plan = Plan::of_style(seed, Some(style));
-        let outcome = sim::run_plan(&plan, &credentials, MAX_EVENTS);
-        let violation = &outcome.violation;
-        assert!(
-            violation.is_none(),
-            "{}\nseed {seed}: {violation:?}\nrepeat it: cargo run -p chaos-tests --bin simulate -- --seeds {seed} --style {name} --trace",
-            outcome.tail
-        );
+        let outcome = holds(&plan, &credentials, "no bug yet");
         seen.lock().extend(outcome.coverage.into_keys());
     };
     thread::scope(|scope| {
         scope.spawn(work);
         scope.spawn(work);
     });
-    let seen = seen.into_inner();
+    seen.into_inner()
+}
+
+/// Runs seeds of each style with splits. They must pass, and together have a split and the `required` events.
+fn splits_hold(styles: &[Style], seeds: RangeInclusive<u64>, required: &[&str]) {
+    let of_seed = |seed| {
+        styles
+            .iter()
+            .map(move |style| Plan::of_style(seed, Some(*style)))
+    };
+    let plans = seeds
+        .flat_map(of_seed)
+        .map(|plan| plan.with_splits(Splits::Always));
+    let seen = plans_hold(plans.collect());
+    for event in required.iter().chain(&[sim::SPLIT_ENDED]) {
+        assert!(seen.contains(*event), "no seed had this: {event}");
+    }
+}
+
+/// Runs seeds of one style, which must pass and together have all its faults.
+fn style_holds(style: Style, seeds: RangeInclusive<u64>) {
+    let seen = plans_hold(
+        seeds
+            .map(|seed| Plan::of_style(seed, Some(style)))
+            .collect(),
+    );
     // With this number of seeds, every fault is required.
     let missing = sim::missing_faults(u64::MAX, Some(style), |what| {
         RARE.contains(&what) || seen.contains(what)
@@ -180,7 +252,8 @@ fn seeds_hold() {
     let work = || {
         while began.elapsed() < span {
             let seed = next.fetch_add(1, Ordering::Relaxed);
-            let outcome = holds(seed, &credentials, "no bug yet");
+            let plan = Plan::new(seed).with_splits(Splits::Sometimes);
+            let outcome = holds(&plan, &credentials, "no bug yet");
             done.fetch_add(1, Ordering::Relaxed);
             let count = outcome.coverage.get("operations").copied().unwrap_or(0);
             operations.fetch_add(count, Ordering::Relaxed);
@@ -204,6 +277,10 @@ fn seeds_hold() {
         "the clients sent hardly any operations"
     );
     let faults = faults.into_inner();
+    assert!(
+        done < 20 || faults.contains(sim::SPLIT_ENDED),
+        "none of {done} seeds had a split"
+    );
     let missing = sim::missing_faults(done, None, |fault| faults.contains(fault));
     assert!(
         missing.is_empty(),

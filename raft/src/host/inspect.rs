@@ -206,6 +206,12 @@ impl InspectedReplica {
         Ok(hashed.collect())
     }
 
+    /// Its state with all rows, also those of the other half after a split.
+    #[must_use]
+    pub fn raw_view(&self) -> storage::state::View {
+        self.store.current().view()
+    }
+
     /// A hash of its state.
     ///
     /// # Errors
@@ -330,7 +336,7 @@ impl Host {
     }
 
     /// How far a replica has applied its log. For tests.
-    pub(crate) fn progress_for_test(&self, group: GroupId) -> Arc<crate::state_machine::Progress> {
+    pub(crate) fn progress_for_test(&self, group: GroupId) -> Arc<crate::progress::Progress> {
         let opened = self
             .parts
             .core

@@ -15,8 +15,7 @@ use bytes::Bytes;
 use interface::Failure;
 use model::backup::{ExportRequest, Frame};
 use model::codec::Blob;
-use model::id::{GroupId, SessionKey, TenantId, Version};
-use model::placement;
+use model::id::{GroupId, RegionId, SessionKey, ShardId, TenantId, Version};
 use model::shard::{LedgerPart, LedgerRecord, Location, SessionTransfer};
 use model::tenant::replication::ReplicationMode;
 use model::time::UnixMillis;
@@ -55,24 +54,24 @@ pub(super) struct Backup {
     keys: BTreeMap<SessionKey, Blob>,
     /// The ledgers that were exported.
     ledgers: BTreeMap<TenantId, Vec<LedgerRecord>>,
-    /// The shards to which sessions moved, and their epoch there.
-    moved: BTreeMap<SessionKey, (GroupId, u32)>,
+    /// The regions to which sessions moved, and their epoch there.
+    moved: BTreeMap<SessionKey, (RegionId, u32)>,
     /// When the backup began, in the cluster's time, and whether a session has moved since.
     since: UnixMillis,
     has_moves: bool,
 }
 
 impl Backup {
-    /// Remembers to which shard a session has moved. The highest epoch counts.
-    fn record_move(&mut self, key: SessionKey, group: GroupId, epoch: u32) {
-        let known = self.moved.entry(key).or_insert((group, epoch));
+    /// Remembers to which region a session has moved. The highest epoch counts.
+    fn record_move(&mut self, key: SessionKey, region: RegionId, epoch: u32) {
+        let known = self.moved.entry(key).or_insert((region, epoch));
         if epoch > known.1 {
-            *known = (group, epoch);
+            *known = (region, epoch);
         }
     }
 
     /// Adds the frames of an export. Returns the sessions that do not live in the shard, with what it knows of them.
-    fn take(&mut self, lab: &Lab, frames: Vec<Frame>) -> BTreeMap<SessionKey, Location> {
+    fn take(&mut self, frames: Vec<Frame>) -> BTreeMap<SessionKey, Location> {
         let (mut chunks, mut located) = (Vec::new(), BTreeMap::new());
         for frame in frames {
             match frame {
@@ -91,8 +90,7 @@ impl Backup {
                 }
                 Frame::Located(tenant, session, known) => {
                     if let Location::Moved(away) = known {
-                        let group = placement::group_in_region(session, away.home, lab.plan.shards);
-                        self.record_move(SessionKey { tenant, session }, group, away.epoch);
+                        self.record_move(SessionKey { tenant, session }, away.home, away.epoch);
                         self.has_moves |= away.since >= self.since;
                     }
                     located.insert(SessionKey { tenant, session }, known);
@@ -121,9 +119,10 @@ impl Backup {
         let mut ended: BTreeSet<SessionKey> = BTreeSet::new();
         for _ in 0..MAX_TRIES {
             let mut wanted: BTreeMap<GroupId, Vec<SessionKey>> = BTreeMap::new();
-            for (key, (group, epoch)) in &self.moved {
+            for (key, (region, epoch)) in &self.moved {
                 if !self.has(key, *epoch) && !ended.contains(key) {
-                    wanted.entry(*group).or_default().push(*key);
+                    let group = lab.table(*region).group_of(key.session, *region);
+                    wanted.entry(group).or_default().push(*key);
                 }
             }
             if wanted.is_empty() {
@@ -135,7 +134,7 @@ impl Backup {
                     ..ExportRequest::default()
                 };
                 let frames = export(lab, group, &request, dice).await?;
-                for (key, known) in self.take(lab, frames) {
+                for (key, known) in self.take(frames) {
                     let epoch = self.moved.get(&key).map_or(0, |(_, epoch)| *epoch);
                     if let Location::Deleted(last) = known
                         && last.is_none_or(|last| last.epoch >= epoch)
@@ -254,11 +253,15 @@ pub(super) async fn take(lab: &Lab, dice: &mut StdRng) -> Result<(Backup, usize)
         moved_since: Some(lab.true_time().minus(MOVED_BEFORE)),
         ..ExportRequest::default()
     };
-    for group in lab.plan.groups() {
-        let frames = export(lab, group, &request, dice).await?;
-        backup.take(lab, frames);
-        // The export of a shard with many sessions would take some time.
-        sleep(Duration::from_millis(dice.random_range(0..=1_500))).await;
+    for region in lab.plan.all_regions() {
+        // A child is in the table before its parent gives anything away, and has a higher number.
+        for shard in (0..).take_while(|shard| *shard < lab.table(region).shards()) {
+            let frames =
+                export(lab, GroupId::Shard(region, ShardId(shard)), &request, dice).await?;
+            backup.take(frames);
+            // The export of a shard with many sessions would take some time.
+            sleep(Duration::from_millis(dice.random_range(0..=1_500))).await;
+        }
     }
     let missing = backup.find_moved(lab, dice).await?;
     let request = ExportRequest {
@@ -267,7 +270,7 @@ pub(super) async fn take(lab: &Lab, dice: &mut StdRng) -> Result<(Backup, usize)
     };
     // No tenant of these runs is pinned.
     let frames = export(lab, GroupId::Records(0), &request, dice).await?;
-    backup.take(lab, frames);
+    backup.take(frames);
     backup.ended = lab.trace.now();
     Ok((backup, missing))
 }

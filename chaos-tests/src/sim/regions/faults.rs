@@ -63,6 +63,23 @@ impl World {
         let Some((region, millis)) = self.next_out() else {
             return false;
         };
+        self.lose_for(region, millis);
+        true
+    }
+
+    /// Kills all nodes of this region for so long that it is declared lost, unless a region is lost or cut off already.
+    pub(in crate::sim) fn lose_until_taken_over(&mut self, region: RegionId) -> bool {
+        if !self.lab.regions.unavailable_regions().is_empty() {
+            return false;
+        }
+        let millis = self.dice.random_range(14_000..=18_000);
+        let until = Instant::now() + Duration::from_millis(millis);
+        self.lab.regions.unavailable.lock().insert(region, until);
+        self.lose_for(region, millis);
+        true
+    }
+
+    fn lose_for(&mut self, region: RegionId, millis: u64) {
         let nodes = self.nodes_of(region);
         let power_cut = self.dice.random_ratio(1, 2);
         self.trace_fault(format!(
@@ -76,7 +93,6 @@ impl World {
             let later = self.dice.random_range(0..=500);
             self.schedule(millis + later, Action::Start(node));
         }
-        true
     }
 
     /// Cuts a region off. Its nodes reach each other, but no other region. Sometimes only one direction is cut.

@@ -32,7 +32,7 @@ fn violation(id: &'static str, text: String) -> Violation {
 }
 
 impl World {
-    /// Ends all faults, and waits until all regions serve.
+    /// Ends all faults, and waits until all regions serve and no split is under way.
     pub(super) async fn heal_regions(&mut self) -> Result<(), Violation> {
         self.end_faults();
         self.lab.regions.master_keys.complete();
@@ -41,16 +41,17 @@ impl World {
             RECOVERY_LIMIT,
             Self::problem_of_regions,
         )
-        .await
+        .await?;
+        self.until_splits_end().await
     }
 
     /// Lets this time pass.
-    pub(super) async fn pass(&mut self, time: Duration) -> Result<(), Violation> {
+    pub(in crate::sim) async fn pass(&mut self, time: Duration) -> Result<(), Violation> {
         self.until(Instant::now() + time).await
     }
 
     /// Waits until there is no problem. One that outlasts `limit` violates the rule.
-    pub(super) async fn until_solved(
+    pub(in crate::sim) async fn until_solved(
         &mut self,
         rule: &'static str,
         limit: Duration,
@@ -104,7 +105,7 @@ impl World {
     }
 
     /// The node that leads this group.
-    fn leads(&self, group: GroupId) -> Option<NodeId> {
+    pub(in crate::sim) fn leads(&self, group: GroupId) -> Option<NodeId> {
         let mut machines = self.machines.values();
         let leads = |host: &Arc<raft::host::Host>| {
             let mut replicas = host.inspect().into_iter();

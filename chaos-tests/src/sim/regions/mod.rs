@@ -106,6 +106,7 @@ pub(super) async fn play(lab: &Arc<Lab>, world: &mut World) -> Result<(), Violat
     }
     let locks = Box::pin(locks::Locks::start(lab, &mut users, &stop)).await?;
     world.schedule(CALM_MILLIS, Action::Fault);
+    world.schedule_split();
     let end = Instant::now() + lab.plan.faults;
     while Instant::now() < end {
         world.until(Instant::now() + CHECK_INTERVAL).await?;

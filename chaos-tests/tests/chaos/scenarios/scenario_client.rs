@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use chaos_tests::history::{Action, Operation};
 use chaos_tests::workload::{Client, ClientRequest};
+use model::id::SessionId;
 use model::limits::DEFAULT_SHARDS;
-use model::placement::birth_group;
+use model::placement::ShardTable;
 use tokio::time::Instant;
 
 use crate::scenarios::play::Play;
@@ -82,8 +83,9 @@ impl ScenarioClient {
         });
         let (created, _) = self.client.perform(create).await;
         assert!(created.is_acknowledged(), "{created:?}");
-        let id = created.session.parse().expect("a session's id");
-        (birth_group(id, DEFAULT_SHARDS).to_string(), created.session)
+        let id: SessionId = created.session.parse().expect("a session's id");
+        let group = ShardTable::new(DEFAULT_SHARDS).group_of(id, id.birth_region());
+        (group.to_string(), created.session)
     }
 
     /// Creates a session in each shard. Returns their ids by the group of the shard.

@@ -12,10 +12,13 @@
 //! | `readdress` | 18: nodes get new addresses while clients use them |
 //! | `lost_node` | 19: one of four nodes is lost and replaced while another one restarts; then it returns |
 //! | `abuse` | 17: a flood, slow connections, stream resets, decompression bombs |
+//! | `splits` | 21: six shards become 24 while nodes are killed; the waits of writes while a large shard splits |
+//! | `autoscaler` | three nodes with three shards become seven, each with a quota of the processor; it needs root |
 //!
 //! `SEED` repeats a run, `ROUNDS` makes it longer, and `CHAOS_RUNS` is the folder for reports.
 
 mod abuse;
+mod autoscaler;
 mod far;
 mod leader_killed;
 mod leader_paused;
@@ -23,6 +26,7 @@ mod lost_node;
 mod moves;
 mod quiet;
 mod readdress;
+mod splits;
 mod upgrade;
 
 use std::collections::BTreeMap;

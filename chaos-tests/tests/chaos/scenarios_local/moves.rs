@@ -65,7 +65,7 @@ async fn request_move_at(target: &Target, gateway: usize, id: &str, region: &str
 
 /// Waits until all nodes are ready. Another kill before that could leave a region without a quorum, which is another
 /// scenario.
-async fn until_ready(scenario: &Scenario, target: &Target) {
+pub(super) async fn until_ready(scenario: &Scenario, target: &Target) {
     let ready = || async {
         let pages = (0..target.nodes.len()).map(|at| target.admin_page(at, "/readyz"));
         let pages = join_all(pages).await;
@@ -80,7 +80,7 @@ async fn until_ready(scenario: &Scenario, target: &Target) {
 }
 
 /// Asserts that the invoice counts each created session exactly once.
-async fn check_invoice(target: &Target, history: &History) {
+pub(super) async fn check_invoice(target: &Target, history: &History) {
     let operations = history.operations();
     let creates = operations.iter().filter(|it| it.action == Action::Create);
     let created = creates.clone().filter(|it| it.is_acknowledged());

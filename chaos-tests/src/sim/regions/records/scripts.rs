@@ -65,6 +65,7 @@ pub(super) async fn random_faults(run: &Run, world: &mut World) -> Result<(), Vi
         .tenant;
     let pins = lab.tasks.spawn(pin_anew(Arc::clone(lab), tenant));
     world.schedule(3_000, Action::Fault);
+    world.schedule_split();
     world.pass(lab.plan.faults).await?;
     pins.abort();
     world.heal_regions().await?;
