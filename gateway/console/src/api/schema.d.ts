@@ -372,6 +372,22 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/admin/v1/regions/shards": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post: operations["setShards"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/v1/scale": {
         parameters: {
             query?: never;
@@ -2640,12 +2656,17 @@ export interface components {
             truncated: boolean;
         };
         RegionStatus: {
+            founded_shards?: number;
             losses?: number;
             name: string;
             region: number;
             replicas?: number;
             shards: number;
+            split_obstacle?: string | null;
+            splits?: components["schemas"]["SplitStatus"][];
+            splitting?: components["schemas"]["SplitUnderWay"] | null;
             standing?: string;
+            wanted_shards?: number;
         };
         RegionUsage: {
             meters: components["schemas"]["RegionMeters"];
@@ -2880,6 +2901,15 @@ export interface components {
         } & {
             [key: string]: unknown;
         };
+        ShardsChanged: {
+            region: string;
+            shards: number;
+            wanted_shards: number;
+        };
+        ShardsInput: {
+            region?: string | null;
+            shards: number;
+        };
         SignInInput: {
             code?: string | null;
             key?: string | null;
@@ -2972,6 +3002,18 @@ export interface components {
             type?: string;
         } & {
             [key: string]: unknown;
+        };
+        SplitStatus: {
+            child: number;
+            end_slot: number;
+            first_slot: number;
+            middle_slot: number;
+            parent: number;
+        };
+        SplitUnderWay: {
+            child: number;
+            parent: number;
+            step: string;
         };
         SsoInput: {
             tenant: string;
@@ -4372,6 +4414,37 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["ReplicasChanged"];
+                };
+            };
+            400: components["responses"]["NodeError"];
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["NodeError"];
+        };
+    };
+    setShards: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ShardsInput"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ShardsChanged"];
                 };
             };
             400: components["responses"]["NodeError"];

@@ -30,6 +30,14 @@ export function fewestReplicas(cluster: Cluster, region: Region): number {
   return shards.length && Math.min(...shards.map((shard) => shard.replicas.length));
 }
 
+/** The region's number of shards, as in `6`, or `7 of 24` while more are wanted. */
+export const shardCount = ({ shards, wanted_shards: wanted = 0 }: Region) =>
+  wanted > shards ? `${shards} of ${wanted}` : `${shards}`;
+
+/** The regions in which a split is under way or wanted. */
+export const splitting = ({ regions = [] }: Cluster) =>
+  regions.filter((region) => region.splitting || (region.wanted_shards ?? 0) > region.shards);
+
 /** The nodes that are still to get a replica of the group. */
 export const arriving = (group: Group) => group.target_replicas.filter((id) => !group.replicas.includes(id));
 

@@ -3,7 +3,7 @@ import { Link } from '@tanstack/react-router';
 import { api, data } from '../api/client';
 import { Badge, CopyBlock, Loaded, Notice, Page, plural, Section, Stat, Table, useNow } from '../ui';
 import { backupFindings } from './backup-findings';
-import { fewestReplicas, isLed, moving, nodesOf, versions, type Cluster, type Region } from './cluster';
+import { fewestReplicas, isLed, moving, nodesOf, shardCount, versions, type Cluster, type Region } from './cluster';
 import { findings, type Finding } from './findings';
 import { metricFindings } from './metric-findings';
 import { useBackups, useCluster } from './queries';
@@ -109,7 +109,7 @@ function Regions({ cluster }: { cluster: Cluster }) {
           kind: 'number',
           cell: (region) => `${answering(region)} of ${nodesOf(cluster, region).length}`,
         },
-        { title: 'Shards', kind: 'number', cell: (region) => region.shards },
+        { title: 'Shards', kind: 'number', cell: shardCount },
         {
           title: 'Replicas',
           kind: 'number',

@@ -1,6 +1,6 @@
 import { Badge, Loaded, Page, Section, Table } from '../ui';
-import { arriving, departing, groupsOf, isLed, isStore, moving, nodesOf } from './cluster';
-import type { Cluster, Group, Node } from './cluster';
+import { arriving, departing, groupsOf, isLed, isStore, moving, nodesOf, shardCount, splitting } from './cluster';
+import type { Cluster, Group, Node, Region } from './cluster';
 import { useCluster } from './queries';
 
 const nodeNames = (ids: number[]) => ids.map((id) => `Node ${id}`).join(', ') || '—';
@@ -52,12 +52,42 @@ function GroupMap({
   );
 }
 
+function SplitState({ region }: { region: Region }) {
+  const { splitting: split, split_obstacle: obstacle } = region;
+  if (!split) return obstacle ? `The next split waits while ${obstacle}.` : 'The next split is due.';
+  const shard = (number: number) => <code>{`r${region.region}-s${number}`}</code>;
+  return (
+    <>
+      {shard(split.parent)} gives half of its slots to {shard(split.child)} <Badge tone="info">{split.step}</Badge>
+    </>
+  );
+}
+
+function Splits({ regions }: { regions: Region[] }) {
+  return (
+    <Section title="Splits in progress" description="A region splits one shard at a time, while it serves.">
+      <Table
+        label="Splits"
+        rows={regions}
+        rowKey={({ region }) => region}
+        columns={[
+          { title: 'Region', cell: ({ name }) => <strong>{name}</strong> },
+          { title: 'Shards', kind: 'number', cell: shardCount },
+          { title: 'Now', cell: (region) => <SplitState region={region} /> },
+        ]}
+      />
+    </Section>
+  );
+}
+
 function Maps({ cluster }: { cluster: Cluster }) {
   const meta = cluster.placement?.find(({ group }) => group === 'meta');
   const records = cluster.placement?.filter(({ group }) => group.startsWith('records-')) ?? [];
   const moves = moving(cluster);
+  const splits = splitting(cluster);
   return (
     <>
+      {splits.length > 0 && <Splits regions={splits} />}
       <Section title="Moves in progress" description={!moves.length && 'None. Every replica is where it should be.'}>
         {moves.length > 0 && (
           <Table
@@ -107,7 +137,7 @@ function Maps({ cluster }: { cluster: Cluster }) {
   );
 }
 
-/** Which node has and leads which shard, and what moves. */
+/** Which node has and leads which shard, and what moves or splits. */
 export function ShardsPage() {
   return (
     <Page title="Shards" description="Which node has a replica of each group, and which one leads it.">
