@@ -17,7 +17,7 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [get, delete]
-    resourceNames: [{{ range untilStep 3 100 1 }}{{ if gt . 3 }}, {{ end }}data-{{ $name }}-{{ . }}{{ end }}]
+    resourceNames: [{{ range untilStep 3 256 1 }}{{ if gt . 3 }}, {{ end }}data-{{ $name }}-{{ . }}{{ end }}]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
