@@ -108,9 +108,16 @@ pub(super) enum NotReadyReason {
     /// The tenant's own records have not all arrived in their new group. Since format 15.
     #[error("the tenant's records are moving")]
     RecordsMoving,
+    /// The shard has other slots than the asking node's table says. Sent only after a split has begun.
+    #[error("the shard is being split")]
+    OtherShard,
 }
 
 impl TryError {
+    /// The shard and the table differ, because one of them does not have a split yet. Nothing was changed. The next try
+    /// must choose its shards from the present table.
+    pub(crate) const OTHER_SHARD: Self = Self::NotReady(NotReadyReason::OtherShard);
+
     /// The error of a group that does not serve a tenant's own records. `to` has them, if that is known.
     pub(crate) fn records_moved(to: Option<GroupId>) -> Self {
         to.map_or(
@@ -210,6 +217,7 @@ impl From<ProposeError> for TryError {
             ProposeError::NotLeader { leader } => Self::NotLeader(leader),
             ProposeError::Busy => Self::Busy,
             ProposeError::DiskFull => Self::DiskFull,
+            ProposeError::OtherShard => Self::OTHER_SHARD,
             ProposeError::Unknown => Self::Unknown,
         }
     }
@@ -229,6 +237,9 @@ impl From<StateError> for TryError {
 
 impl From<ContentError> for TryError {
     fn from(error: ContentError) -> Self {
+        if matches!(error, ContentError::State(StateError::OtherShard)) {
+            return Self::OTHER_SHARD;
+        }
         if let ContentError::Seal(error @ SealError::NoMasterKey(_)) = error {
             // Nothing is damaged: another node may have the master key, and an operator can add it to this node's file.
             tracing::warn!(%error, "stored content needs a master key that this node lacks");

@@ -289,5 +289,6 @@ impl EventSink for Service {
         self.parts.core.documents.cache.clear();
         self.parts.watches.hub.replaced(group);
         self.parts.lists.journals.replaced(group);
+        self.parts.core.replication.wake_streams(group);
     }
 }

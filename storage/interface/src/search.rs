@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bincode::{Decode, Encode};
 use model::id::{GroupId, RegionId, SessionId};
+use model::placement::SlotRange;
 use model::shard::IndexToken;
 
 use crate::{ListRequest, ListedSession};
@@ -26,8 +27,10 @@ pub struct SearchRequest {
 /// The place at which a search continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct SearchCursor {
-    /// The shard.
-    pub group: GroupId,
+    /// The region.
+    pub region: RegionId,
+    /// The slots that the shard had.
+    pub slots: SlotRange,
     /// The last row that was read in it, if any.
     pub after: Option<IndexPosition>,
 }

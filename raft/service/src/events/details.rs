@@ -4,9 +4,10 @@
 use bincode::{Decode, Encode};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use model::codec::{self, Blob};
-use model::id::SessionKey;
+use model::id::{SessionKey, Slot};
 use model::shard::webhooks::SessionDetails;
-use model::shard::{Live, TenantKeys};
+use model::shard::{Live, Record, TenantKeys};
+use model::tenant::KeyId;
 use tokio::time::Instant;
 
 use crate::encryption::content::{self, ContentError};
@@ -100,6 +101,10 @@ impl GroupQuery for DetailsQuery {
     type Answer = Option<SessionDetails>;
     type Part = LocalNode;
 
+    fn slot(&self) -> Option<Slot> {
+        Some(self.0.session.slot())
+    }
+
     async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         let Self(session, sealed) = self;
         let Some(key) = key_of(&at.view, &node.keys, *session)? else {
@@ -109,5 +114,47 @@ impl GroupQuery for DetailsQuery {
         let plain = seal::open(&key.0, Kind::EventDetails, SESSION_KEY_ID, owner, &sealed.0);
         let details = codec::decode(&plain.map_err(ContentError::from)?);
         Ok(Some(details.map_err(|_content| ContentError::Unreadable)?))
+    }
+}
+
+/// The sealed details of a deletion by an API key. `None` if the shard no longer has the session's name and key.
+pub(super) fn deletion_details(
+    view: &View,
+    keys: &KeyRing,
+    session: SessionKey,
+    by: Option<KeyId>,
+) -> Result<Option<Blob>, TryError> {
+    let record = Record::load(view, session.tenant, session.session)?;
+    let live = match &record {
+        Some(Record::Tombstone(tombstone)) => tombstone.restorable.as_deref(),
+        Some(Record::Live(live)) => Some(live),
+        _ => None,
+    };
+    let (Some(live), Some(key)) = (live, key_of(view, keys, session)?) else {
+        return Ok(None);
+    };
+    let details = SessionDetails {
+        name: name_of(&key, session, live)?,
+        key: by,
+        ..SessionDetails::default()
+    };
+    Ok(Some(seal_details(&key, session, &details)))
+}
+
+/// Asks for [`deletion_details`] of a session that a split has parted from its event. Since format 15.
+#[derive(Encode, Decode)]
+pub(crate) struct DeletionDetailsQuery(pub(super) SessionKey, pub(super) Option<KeyId>);
+
+impl GroupQuery for DeletionDetailsQuery {
+    const NUMBER: u8 = 85;
+    type Answer = Option<Blob>;
+    type Part = LocalNode;
+
+    fn slot(&self) -> Option<Slot> {
+        Some(self.0.session.slot())
+    }
+
+    async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        deletion_details(&at.view, &node.keys, self.0, self.1)
     }
 }

@@ -8,13 +8,11 @@ use std::sync::Arc;
 
 use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream::FuturesUnordered;
-use model::codec::Blob;
 use model::id::{GroupId, SessionKey, TenantId};
-use model::shard::webhooks::SessionDetails;
-use model::shard::{Command, Record, RelayStep, SessionEvent, SessionEventKind};
+use model::shard::{Command, RelayStep, SessionEvent, SessionEventKind};
 use tokio::time::Instant;
 
-use super::details::{key_of, name_of, seal_details};
+use super::details::{DeletionDetailsQuery, deletion_details};
 use crate::billing::ledgers::DELIVERY_TIMEOUT;
 use crate::core_parts::Core;
 use crate::error::TryError;
@@ -23,6 +21,7 @@ use crate::node::local_node::LocalNode;
 use crate::node::view::View;
 use crate::regions::states::Regions;
 use crate::routing::proposer::Proposer;
+use crate::routing::router::Router;
 use crate::tenancy::names::SealedNames;
 use raft_api::shard::ShardGroup;
 
@@ -40,6 +39,7 @@ struct Route {
 /// Relays session events.
 pub(crate) struct EventRelay {
     node: Arc<LocalNode>,
+    router: Arc<Router>,
     regions: Arc<Regions>,
     proposer: Arc<Proposer>,
     sealed_names: Arc<SealedNames>,
@@ -49,6 +49,7 @@ impl EventRelay {
     pub(crate) fn new(core: &Core, sealed_names: &Arc<SealedNames>) -> Self {
         Self {
             node: Arc::clone(&core.node),
+            router: Arc::clone(&core.router),
             regions: Arc::clone(&core.regions),
             proposer: Arc::clone(&core.proposer),
             sealed_names: Arc::clone(sealed_names),
@@ -130,7 +131,7 @@ impl EventRelay {
         } = route;
         let group = self.node.links()?.directory.local_replica(shard);
         let group = group.ok_or(TryError::NotLeader(None))?;
-        let mut events = self.read_batch(&group, tenant)?;
+        let mut events = self.read_batch(&group, tenant).await?;
         let Some(last) = events.last().map(|event| event.number) else {
             return Ok(false);
         };
@@ -156,7 +157,7 @@ impl EventRelay {
     }
 
     /// Each deletion gets its details, because only the ledger knows for sure whether an endpoint wants it.
-    fn read_batch(
+    async fn read_batch(
         &self,
         group: &Arc<dyn ShardGroup>,
         tenant: TenantId,
@@ -164,38 +165,30 @@ impl EventRelay {
         let view = View::of(group)?;
         let mut events = SessionEvent::batch(&view, tenant)?;
         for event in events.iter_mut().filter(|event| event.is_deletion()) {
-            event.details = match self.deletion_details(&view, tenant, event) {
+            let session = SessionKey::new(tenant, event.session);
+            let by = match &event.kind {
+                SessionEventKind::Action(_, actor) => actor.key,
+                _ => None,
+            };
+            let mut details = deletion_details(&view, &self.node.keys, session, by);
+            if details == Err(TryError::OTHER_SHARD) {
+                let child = self
+                    .node
+                    .links()?
+                    .present_group(group.id(), event.session.slot())?;
+                let until = Instant::now() + DELIVERY_TIMEOUT;
+                details = Box::pin(self.router.query(
+                    child,
+                    DeletionDetailsQuery(session, by),
+                    until,
+                ))
+                .await;
+            }
+            event.details = match details {
                 Err(TryError::Damaged) => None,
                 details => details?,
             };
         }
         Ok(events)
-    }
-
-    fn deletion_details(
-        &self,
-        view: &View,
-        tenant: TenantId,
-        event: &SessionEvent,
-    ) -> Result<Option<Blob>, TryError> {
-        let session = SessionKey::new(tenant, event.session);
-        let record = Record::load(view, tenant, event.session)?;
-        let live = match &record {
-            Some(Record::Tombstone(tombstone)) => tombstone.restorable.as_deref(),
-            Some(Record::Live(live)) => Some(live),
-            _ => None,
-        };
-        let (Some(live), Some(key)) = (live, key_of(view, &self.node.keys, session)?) else {
-            return Ok(None);
-        };
-        let details = SessionDetails {
-            name: name_of(&key, session, live)?,
-            key: match &event.kind {
-                SessionEventKind::Action(_, actor) => actor.key,
-                _ => None,
-            },
-            ..SessionDetails::default()
-        };
-        Ok(Some(seal_details(&key, session, &details)))
     }
 }

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use crate::error::{NotReadyReason, TryError};
 use crate::parts::Parts;
 use crate::routing::proposer::is_idempotent;
+use crate::routing::shards::Shard;
 use crate::routing::wire::name_check::NameCheck;
 use crate::routing::wire::sharing::share_op;
 use crate::routing::wire::{Reply, Request};
@@ -45,7 +46,7 @@ impl Parts {
         body: &Bytes,
     ) -> Result<Reply, TryError> {
         let links = self.core.node.links()?;
-        let request = Request::decode(body)?;
+        let (request, slots) = Request::decode(body)?.take_slots()?;
         if let Request::Node(ask) = request {
             let _admitted = self.peer_admission.admit(0).ok_or(TryError::Busy)?;
             return Ok(Reply::Node(self.answer_node_request(&ask).await?));
@@ -65,7 +66,9 @@ impl Parts {
             Request::Read(it) if !*it.unbilled => Some(SessionKey::new(it.tenant, it.session)),
             _ => None,
         };
-        let reply = self.answer_request(&local, request).await?;
+        let reply = self
+            .answer_request(&local, Shard { group, slots }, request)
+            .await?;
         // A remote watch polls again and again for a version that it knows. The session does not move for that.
         let is_use = !matches!(reply, Reply::Read(ReadReply::Unchanged { .. }));
         match key.filter(|_| is_use) {
@@ -100,9 +103,12 @@ impl Parts {
     async fn answer_request(
         &self,
         local: &Arc<dyn ShardGroup>,
+        shard: Shard,
         request: Request,
     ) -> Result<Reply, TryError> {
         let until = |timeout: Duration| Instant::now() + timeout.min(MAX_NOT_AFTER);
+        let barrier =
+            |time: Duration| local.barrier(time.min(self.core.node.config.barrier_timeout));
         match request {
             Request::Write(request, budget) => {
                 self.answer_write(local, &request, None, until(budget))
@@ -141,18 +147,21 @@ impl Parts {
                     .ok_or(TryError::NotReady(NotReadyReason::Stale))
             }
             Request::Count(tenant, timeout) => {
-                let count = self.lists.count_here(local, tenant, until(timeout)).await?;
+                let count = self
+                    .lists
+                    .count_here(local, shard, tenant, until(timeout))
+                    .await?;
                 Ok(Reply::Counted(count))
             }
             Request::List(request) => {
-                let timeout = request.timeout.min(self.core.node.config.barrier_timeout);
-                local.barrier(timeout).await?;
-                Ok(Reply::Listed(self.lists.part_here(local, request).await?))
+                barrier(request.timeout).await?;
+                Ok(Reply::Listed(
+                    self.lists.part_here(local, shard, request).await?,
+                ))
             }
             Request::ListArrived(request) => {
-                let timeout = request.timeout.min(self.core.node.config.barrier_timeout);
-                local.barrier(timeout).await?;
-                let (part, moving) = self.lists.list_arrived_here(local, request).await?;
+                barrier(request.timeout).await?;
+                let (part, moving) = self.lists.list_arrived_here(local, shard, request).await?;
                 Ok(Reply::ListedArrived(part, moving))
             }
             Request::Propose(command, budget) => {
@@ -166,13 +175,12 @@ impl Parts {
                     .await?;
                 Ok(Reply::Proposed(outcome))
             }
-            Request::Query(query) => Ok(Reply::Queried(self.answer_query(local, &query).await?)),
-            Request::MoveSession(move_request, budget) => {
-                let version = self
-                    .moves
-                    .relocate_here(local, move_request, until(budget))
-                    .await?;
-                Ok(Reply::Relocated(version))
+            Request::Query(query) => Ok(Reply::Queried(
+                self.answer_query(local, shard.slots, &query).await?,
+            )),
+            Request::MoveSession(request, budget) => {
+                let moved = self.moves.relocate_here(local, request, until(budget));
+                Ok(Reply::Relocated(moved.await?))
             }
             Request::Await(key, awaited, time) => {
                 let waited = self
@@ -180,7 +188,9 @@ impl Parts {
                     .wait_here(local, key, &awaited, until(time));
                 Ok(Reply::Awaited(Box::pin(waited).await?))
             }
-            Request::Node(_) => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
+            Request::Node(_) | Request::InSlots(..) => {
+                Err(TryError::NotReady(NotReadyReason::NotUnderstood))
+            }
         }
     }
 }

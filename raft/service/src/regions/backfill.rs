@@ -7,16 +7,17 @@
 use model::meta::MetaState;
 use model::meta::history;
 use model::time::UnixMillis;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
-use model::id::{GroupId, SessionId, SessionKey, TenantId};
+use model::codec;
+use model::id::{GroupId, SessionId, SessionKey, ShardId, TenantId};
 use model::meta::tenants;
 use model::shard::{self, FeedProgress, Record, ReplicationCounts, ReplicationStep};
 use model::state::{Key, StateError, StateRead as _};
 use model::tenant::{ReplicationKind, Tenant};
-use model::{codec, placement};
 use tokio::time::Instant;
 
 use crate::core_parts::Core;
@@ -24,12 +25,14 @@ use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
 use crate::node::view::View;
 use crate::regions::leases::Leases;
+use crate::regions::replication::position::stream_of;
 use crate::regions::replication::queries::ReplicaCountQuery;
 use crate::regions::states::Regions;
 use crate::routing::deadline::time_left;
 use crate::routing::proposer::Proposer;
 use crate::routing::router::Router;
 use crate::routing::router::query::{GroupQuery, Queried};
+use crate::routing::shards::Shard;
 use raft_api::shard::ShardGroup;
 
 /// Records that are read at a time.
@@ -144,7 +147,8 @@ impl Backfill {
         }
         if wanted == ReplicationKind::None {
             // While another region has copies, it may still take over.
-            self.check_copies_dropped(group.id(), tenant.id).await?;
+            self.check_copies_dropped(Shard::of_replica(group)?, tenant.id)
+                .await?;
         }
         if wanted == ReplicationKind::Leased {
             // Without a region lease, this region would stop serving the sessions.
@@ -198,19 +202,19 @@ impl Backfill {
     }
 
     /// Fails while another region has copies of a tenant's sessions of this shard, or may be about to take them over.
-    async fn check_copies_dropped(&self, group: GroupId, tenant: TenantId) -> Result<(), TryError> {
-        let GroupId::Shard(own, shard) = group else {
-            return Ok(());
-        };
+    async fn check_copies_dropped(&self, own: Shard, tenant: TenantId) -> Result<(), TryError> {
         if !self.regions.meta_state().has_all_regions() {
             return Err(TryError::NotReady(NotReadyReason::Moving));
         }
         let links = self.node.links()?;
-        let shards = links.directory.region().1;
-        for (region, others) in links.directory.regions() {
-            let same = placement::overlapping_shards(shard, shards, others);
-            for other in same.filter(|_| region != own) {
-                let there = GroupId::Shard(region, other);
+        let slots = own.range(&links)?;
+        let regions = links
+            .directory
+            .regions()
+            .into_iter()
+            .map(|(region, _)| region);
+        for region in regions.filter(|region| *region != self.node.region) {
+            for there in Shard::overlapping(&links.table(region)?, region, slots) {
                 let until = Instant::now() + CHANGE_TIMEOUT;
                 if self
                     .router
@@ -248,18 +252,22 @@ impl Backfill {
         let GroupId::Shard(region, shard) = from else {
             return Ok(());
         };
-        let regions = self.node.links()?.directory.regions();
-        let shards = regions.iter().find(|(it, _)| *it == region);
-        let Some((_, shards)) = shards.copied() else {
+        let Some(table) = self.node.links()?.directory.shard_table(region) else {
             return Ok(());
         };
+        let (view, mut senders) = (View::of(group)?, BTreeSet::new());
+        for sender in (0..table.shards()).map(ShardId) {
+            if stream_of(&view, &table, region, sender)? == shard {
+                senders.insert(sender);
+            }
+        }
         let mut next = Some(SessionKey::FIRST);
         while let Some(at) = next {
             let (records, more) = read_page(&View::of(group)?, at, None)?;
             next = more;
             let old = records.into_iter().filter(|(key, record)| {
                 matches!(record, Record::Replica(it) if it.pointer.home == region && it.round < stream.complete_round)
-                    && placement::shard_of(key.session.slot(), shards) == shard
+                    && senders.contains(&table.shard_of(key.session.slot()))
             });
             let old: Vec<SessionKey> = old.map(|(key, _)| key).collect();
             if !old.is_empty() {
@@ -283,6 +291,7 @@ pub(crate) struct LacksCopiesQuery(pub(crate) UnixMillis);
 
 impl GroupQuery for LacksCopiesQuery {
     const NUMBER: u8 = 84;
+    const SPANS_SLOTS: bool = true;
     type Answer = bool;
     type Part = LocalNode;
 

@@ -15,7 +15,7 @@ use bincode::{Decode, Encode};
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use interface::{NameState, Refused};
-use model::id::{GroupId, RegionId, SessionId, SessionKey};
+use model::id::{GroupId, RegionId, SessionId, SessionKey, Slot};
 use model::lru::Lru;
 use model::shard::{Live, Location, Record, SessionTransfer};
 use parking_lot::Mutex;
@@ -403,6 +403,10 @@ impl GroupQuery for LocationQuery {
     const NUMBER: u8 = 8;
     type Answer = Location;
     type Part = LocalNode;
+
+    fn slot(&self) -> Option<Slot> {
+        Some(self.0.session.slot())
+    }
 
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         Ok(Location::of(&at.view, self.0)?)

@@ -22,6 +22,7 @@ use crate::routing::deadline::deadline_in;
 use crate::routing::proposer::Proposer;
 use crate::routing::router::Router;
 use crate::routing::router::query::{GroupQuery, LARGE_QUERY, Queried};
+use crate::routing::shards::Shard;
 
 /// Timeout for one query or command.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -58,7 +59,7 @@ impl Leftovers {
     }
 
     /// Sends a shard's erasures to the other regions of their tenants. Without them, a restore would bring the sessions back.
-    pub(crate) async fn spread_erasures(&self, shard: GroupId) -> Result<(), TryError> {
+    pub(crate) async fn spread_erasures(&self, shard: Shard) -> Result<(), TryError> {
         let mut next = Some(SessionKey::FIRST);
         while let Some(from) = next {
             let erased;
@@ -78,7 +79,7 @@ impl Leftovers {
                 let others = self
                     .living_groups(key)?
                     .into_iter()
-                    .filter(|group| *group != shard);
+                    .filter(|group| group.region() != shard.region());
                 try_join_all(others.map(|group| {
                     self.proposer.propose_accepted(
                         group,
@@ -97,7 +98,7 @@ impl Leftovers {
     /// does this for one region after another, once all takeovers are complete.
     pub(crate) async fn adopt_copies(
         &self,
-        shard: GroupId,
+        shard: Shard,
         from: RegionId,
         state: &RegionState,
     ) -> Result<(), TryError> {
@@ -130,7 +131,7 @@ impl Leftovers {
                 };
                 let command = Command::Replicate(ReplicationStep::Failover(Box::new(promote)));
                 self.proposer
-                    .propose_accepted(shard, command, deadline_in(STEP_TIMEOUT))
+                    .propose_accepted(shard.group, command, deadline_in(STEP_TIMEOUT))
                     .await?;
             }
         }
@@ -169,6 +170,7 @@ pub(crate) struct LeftoversQuery(Wanted, SessionKey);
 
 impl GroupQuery for LeftoversQuery {
     const NUMBER: u8 = 82;
+    const SPANS_SLOTS: bool = true;
     type Answer = (Vec<SessionKey>, Option<SessionKey>);
     type Part = LocalNode;
 

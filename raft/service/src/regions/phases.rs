@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use futures::future::try_join_all;
-use model::id::{GroupId, RegionId, SessionId, SessionKey, ShardId, TenantId};
+use model::id::{GroupId, RegionId, SessionId, SessionKey, TenantId};
 use model::meta::records::OF_ALL_REGIONS;
-use model::meta::{LOSS_TIMEOUT, MetaCommand, MetaState, PhaseCommand, RegionPhase};
-use model::placement::{directory_group, overlapping_shards, shard_groups};
+use model::meta::{LOSS_TIMEOUT, MetaCommand, MetaState, PhaseCommand, RegionPhase, RegionRecord};
+use model::placement::{ShardTable, directory_group};
 use model::shard::records::{RecordStep, followed_api_keys};
 use model::shard::{self, Command, SessionEvent, ShardHead};
 use model::state::{Key, StateError, StateRead};
@@ -30,6 +30,7 @@ use crate::routing::deadline::{deadline_in, time_left};
 use crate::routing::proposer::Proposer;
 use crate::routing::router::Router;
 use crate::routing::router::query::{GroupQuery, Queried};
+use crate::routing::shards::Shard;
 
 /// Timeout for one query.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -48,8 +49,20 @@ pub(crate) struct Phases {
     leftovers: Leftovers,
 }
 
-fn shards_of(map: &MetaState, region: RegionId) -> u16 {
-    map.regions.get(&region).map_or(0, |record| record.shards)
+/// The table of a region, also of one that is being founded.
+fn table_of(map: &MetaState, region: RegionId) -> Option<ShardTable> {
+    map.regions.get(&region).map(RegionRecord::table)
+}
+
+fn shards_of(map: &MetaState, region: RegionId) -> impl Iterator<Item = Shard> + use<> {
+    let shards = table_of(map, region).map(|table| Shard::all(&table, region));
+    shards.unwrap_or_default().into_iter()
+}
+
+/// Whether a shard is being split. A lost region may never end its split, and its shards are not asked.
+fn is_splitting(map: &MetaState) -> bool {
+    let mut regions = map.regions.iter();
+    regions.any(|(region, record)| record.splits.under_way.is_some() && !map.is_lost(*region))
 }
 
 fn living_regions(map: &MetaState) -> Vec<RegionId> {
@@ -145,7 +158,7 @@ impl Phases {
             .regions
             .iter()
             .filter(|(region, _)| !map.is_founding(**region));
-        let shards = founded.flat_map(|(region, record)| shard_groups(*region, record.shards));
+        let shards = founded.flat_map(|(region, _)| shards_of(map, *region));
         let lacking = try_join_all(shards.map(|shard| {
             self.router
                 .query(shard, LacksCopiesQuery(changed), deadline_in(STEP_TIMEOUT))
@@ -172,19 +185,23 @@ impl Phases {
         phase: RegionPhase,
     ) -> Result<Option<&'static str>, TryError> {
         let why = match phase {
+            _ if is_splitting(map) => Some("a shard is being split"),
             RegionPhase::Founding(_) if !map.replicas.contains_key(&directory_group(region)) => {
                 Some("too few nodes have joined it")
             }
             RegionPhase::Founding(_) => self.progress_of_all(map, region).await.map(|_| None)?,
             RegionPhase::Copying | RegionPhase::Syncing => {
-                let last = self.progress(OF_ALL_REGIONS).await?.changes;
+                let last = self.progress(OF_ALL_REGIONS.into()).await?.changes;
                 self.until_caught_up(map).await?;
                 if phase == RegionPhase::Copying {
                     for other in living_regions(map) {
                         self.spread_erasures(map, other).await?;
                     }
                 }
-                let followed = self.progress(directory_group(region)).await?.followed;
+                let followed = self
+                    .progress(directory_group(region).into())
+                    .await?
+                    .followed;
                 (followed < last).then_some("it lacks API keys")
             }
             RegionPhase::Leaving | RegionPhase::Removed => self.empty(map, region).await?,
@@ -227,7 +244,7 @@ impl Phases {
             }
             let shards = living_regions(map)
                 .into_iter()
-                .flat_map(|other| shard_groups(other, shards_of(map, other)));
+                .flat_map(|other| shards_of(map, other));
             try_join_all(shards.map(|shard| {
                 self.successors
                     .last_change_after_takeover(shard, region, state.losses)
@@ -235,7 +252,7 @@ impl Phases {
             .await?;
             for other in living_regions(map) {
                 try_join_all(
-                    shard_groups(other, shards_of(map, other))
+                    shards_of(map, other)
                         .map(|shard| self.leftovers.adopt_copies(shard, region, &state)),
                 )
                 .await?;
@@ -245,10 +262,10 @@ impl Phases {
         } else {
             // Requests for a sealed shard wait until the region is gone, so the slow checks come first.
             for seals in [false, true] {
-                let shards = shard_groups(region, shards_of(map, region)).filter(|_| seals);
+                let shards = shards_of(map, region).filter(|_| seals);
                 try_join_all(shards.map(|shard| {
                     self.proposer.propose_accepted(
-                        shard,
+                        shard.group,
                         Command::Records(Box::new(RecordStep::Seal)),
                         deadline_in(STEP_TIMEOUT),
                     )
@@ -274,17 +291,14 @@ impl Phases {
     }
 
     async fn spread_erasures(&self, map: &MetaState, region: RegionId) -> Result<(), TryError> {
-        try_join_all(
-            shard_groups(region, shards_of(map, region))
-                .map(|shard| self.leftovers.spread_erasures(shard)),
-        )
-        .await
-        .map(drop)
+        try_join_all(shards_of(map, region).map(|shard| self.leftovers.spread_erasures(shard)))
+            .await
+            .map(drop)
     }
 
-    async fn progress(&self, group: GroupId) -> Result<Progress, TryError> {
+    async fn progress(&self, shard: Shard) -> Result<Progress, TryError> {
         self.router
-            .query(group, ProgressQuery, deadline_in(STEP_TIMEOUT))
+            .query(shard, ProgressQuery, deadline_in(STEP_TIMEOUT))
             .await
     }
 
@@ -294,8 +308,9 @@ impl Phases {
         region: RegionId,
     ) -> Result<Vec<Progress>, TryError> {
         try_join_all(
-            model::placement::all_groups(region, shards_of(map, region))
-                .map(|group| self.progress(group)),
+            shards_of(map, region)
+                .chain([directory_group(region).into()])
+                .map(|shard| self.progress(shard)),
         )
         .await
     }
@@ -309,28 +324,35 @@ impl Phases {
                 .filter(|region| !map.is_lost(*region) && !map.is_founding(*region))
         };
         let deadline = deadline_in(CATCH_UP_TIMEOUT);
-        let senders = regions().flat_map(|region| {
-            (0..shards_of(map, region)).map(move |shard| (region, ShardId(shard)))
-        });
-        try_join_all(senders.map(|(region, shard)| async move {
-            let last = self.progress(GroupId::Shard(region, shard)).await?.changes;
-            let receivers = regions().filter(|to| *to != region).flat_map(|to| {
-                overlapping_shards(shard, shards_of(map, region), shards_of(map, to))
-                    .map(move |other| GroupId::Shard(to, other))
-            });
-            try_join_all(receivers.map(|receiver| async move {
-                while self
-                    .router
-                    .query(receiver, FeedProgressQuery { region, shard }, deadline)
-                    .await?
-                    .received_upto
-                    < last
-                {
-                    sleep(POLL_INTERVAL.min(time_left(deadline)?)).await;
-                }
-                Ok(())
-            }))
-            .await
+        let senders = regions().flat_map(|region| shards_of(map, region));
+        try_join_all(senders.map(|sender| async move {
+            let (GroupId::Shard(region, shard), Some(table)) = (
+                sender.group,
+                sender.region().and_then(|region| table_of(map, region)),
+            ) else {
+                return Ok(());
+            };
+            let (last, slots) = (self.progress(sender).await?.changes, table.slots(shard));
+            let others = regions().filter(|to| *to != region);
+            let receivers =
+                others.filter_map(|to| Some(Shard::overlapping(&table_of(map, to)?, to, slots)));
+            try_join_all(receivers.collect::<Vec<_>>().concat().into_iter().map(
+                |receiver| async move {
+                    while self
+                        .router
+                        .query(receiver, FeedProgressQuery { region, shard }, deadline)
+                        .await?
+                        .received_upto
+                        < last
+                    {
+                        sleep(POLL_INTERVAL.min(time_left(deadline)?)).await;
+                    }
+                    Ok::<_, TryError>(())
+                },
+            ))
+            .await?;
+            // After a split, the feed has passed that number without the child's sessions.
+            self.progress(sender).await.map(drop)
         }))
         .await
         .map(drop)
@@ -380,6 +402,7 @@ fn is_empty(view: &impl StateRead) -> Result<bool, StateError> {
 
 impl GroupQuery for ProgressQuery {
     const NUMBER: u8 = 80;
+    const SPANS_SLOTS: bool = true;
     type Answer = Progress;
     type Part = LocalNode;
 

@@ -12,13 +12,14 @@ use model::meta::records::{RecordMove, RecordPlace};
 use model::meta::{Loss, MetaState, RegionState};
 use model::placement;
 use model::shard::FeedPosition;
-use model::tenant::{ReplicationKind, Residency};
+use model::tenant::{ReplicationKind, Residency, slot_of};
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
 use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
-use crate::routing::links::{Links, group_in_region};
+use crate::routing::links::Links;
+use crate::routing::shards::Shard;
 
 /// How long the order of the regions is cached.
 const ORDER_TTL: Duration = Duration::from_millis(500);
@@ -208,44 +209,56 @@ impl Regions {
         )
     }
 
-    /// The group that has a tenant's ledger.
+    /// The group that has a tenant's ledger. A split does not move it.
     pub(crate) fn ledger_of(&self, links: &Links, tenant: TenantId) -> Result<GroupId, TryError> {
-        self.record_group(tenant)?
-            .map_or_else(|| self.slot_shard_of(links, tenant), Ok)
+        if let Some(group) = self.record_group(tenant)? {
+            return Ok(group);
+        }
+        let region = self.ledger_region_of(tenant)?;
+        Ok(placement::ledger_group(
+            tenant,
+            region,
+            links.table(region)?.founded(),
+        ))
     }
 
     /// The shard of a tenant's slot in its ledger region. It counts the sessions of a tenant with a limit.
-    pub(crate) fn slot_shard_of(
+    pub(crate) fn slot_shard_of(&self, links: &Links, tenant: TenantId) -> Result<Shard, TryError> {
+        let region = self.ledger_region_of(tenant)?;
+        Ok(Shard::of_slot(
+            &links.table(region)?,
+            region,
+            slot_of(tenant),
+        ))
+    }
+
+    /// The regions that may have sessions of a tenant, in order.
+    fn regions_with_data(
         &self,
         links: &Links,
         tenant: TenantId,
-    ) -> Result<GroupId, TryError> {
-        let (own, shards) = links.directory.region();
-        let ledger_region = self
-            .residency(links, tenant)?
-            .map_or(own, |it| it.ledger_region);
-        if ledger_region == own {
-            return Ok(placement::ledger_group(tenant, own, shards));
-        }
-        let mut regions = links.directory.regions().into_iter();
-        let found = regions.find(|(region, _)| *region == ledger_region);
-        let (region, shards) = found.ok_or(TryError::NotReady(NotReadyReason::Stale))?;
-        Ok(placement::ledger_group(tenant, region, shards))
+    ) -> Result<Vec<RegionId>, TryError> {
+        let residency = self.residency(links, tenant)?;
+        let reaches = |region: &RegionId| {
+            residency
+                .as_ref()
+                .is_none_or(|it| it.may_have_data(*region))
+        };
+        let regions = links.directory.regions().into_iter();
+        Ok(regions.map(|(region, _)| region).filter(reaches).collect())
     }
 
-    /// The groups that may have sessions of a tenant, in order.
+    /// The shards that may have sessions of a tenant, in order.
     pub(crate) fn shards_of(
         &self,
         links: &Links,
         tenant: TenantId,
-    ) -> Result<Vec<GroupId>, TryError> {
-        let residency = self.residency(links, tenant)?;
-        let reaches = |region| residency.as_ref().is_none_or(|it| it.may_have_data(region));
-        let regions = links.directory.regions().into_iter();
-        Ok(regions
-            .filter(|(region, _)| reaches(*region))
-            .flat_map(|(region, shards)| placement::shard_groups(region, shards))
-            .collect())
+    ) -> Result<Vec<Shard>, TryError> {
+        let mut shards = Vec::new();
+        for region in self.regions_with_data(links, tenant)? {
+            shards.extend(Shard::all(&links.table(region)?, region));
+        }
+        Ok(shards)
     }
 
     /// The tenant's ledger region.
@@ -270,22 +283,28 @@ impl Regions {
         Ok(residency.is_none_or(|it| it.allows(self.node.region)))
     }
 
-    /// The groups that may store something of a session, this region's first.
+    /// The shards that may store something of a session, this region's first.
+    pub(crate) fn shards_for_session(
+        &self,
+        links: &Links,
+        key: SessionKey,
+    ) -> Result<Vec<Shard>, TryError> {
+        let mut regions = self.regions_with_data(links, key.tenant)?;
+        regions.sort_by_key(|region| *region != self.node.region);
+        let regions = regions.into_iter();
+        regions
+            .map(|region| Shard::of_session(links, key.session, region))
+            .collect()
+    }
+
+    /// The groups of [`Self::shards_for_session`].
     pub(crate) fn groups_for_session(
         &self,
         links: &Links,
-        SessionKey { tenant, session }: SessionKey,
+        key: SessionKey,
     ) -> Result<Vec<GroupId>, TryError> {
-        let residency = self.residency(links, tenant)?;
-        let reaches = |region| residency.as_ref().is_none_or(|it| it.may_have_data(region));
-        let regions = links.directory.regions().into_iter();
-        let regions = regions.filter(|(region, _)| reaches(*region));
-        let mut regions: Vec<RegionId> = regions.map(|(region, _)| region).collect();
-        regions.sort_by_key(|region| *region != self.node.region);
-        let groups = regions.into_iter();
-        groups
-            .map(|region| group_in_region(links, session, region))
-            .collect()
+        let shards = self.shards_for_session(links, key)?;
+        Ok(shards.into_iter().map(|shard| shard.group).collect())
     }
 
     /// The meta group's state, as this node saw it last.

@@ -8,7 +8,6 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 use futures::future::try_join_all;
 use model::id::{GroupId, RegionId, TenantId};
-use model::placement;
 use model::shard::{ShardHead, TakeoverState};
 use model::tenant::ReplicationKind;
 use parking_lot::Mutex;
@@ -22,6 +21,7 @@ use crate::routing::deadline::time_left;
 use crate::routing::links::Links;
 use crate::routing::router::Router;
 use crate::routing::router::query::{GroupQuery, Queried};
+use crate::routing::shards::Shard;
 
 /// How long another region has to report its takeover.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -36,7 +36,7 @@ pub(crate) struct Successors {
     replication: Arc<Replication>,
     /// Shards that have completed their takeover, with the lost region and the number of the loss among those of the
     /// region.
-    taken_over: Mutex<BTreeSet<(GroupId, (RegionId, u32))>>,
+    taken_over: Mutex<BTreeSet<(Shard, (RegionId, u32))>>,
 }
 
 impl Successors {
@@ -58,10 +58,10 @@ impl Successors {
         &self,
         links: &Links,
         tenant: TenantId,
-    ) -> Result<Vec<GroupId>, TryError> {
+    ) -> Result<Vec<Shard>, TryError> {
         let mut groups = self.regions.shards_of(links, tenant)?;
         let backing = self.replication.replication_kind(tenant)?;
-        groups.retain(|group| !self.is_taken_over(*group, backing));
+        groups.retain(|shard| !self.is_taken_over(shard.group, backing));
         Ok(groups)
     }
 
@@ -141,10 +141,10 @@ impl Successors {
             let Some(successor) = self.successor_of(*region, tenant)? else {
                 continue;
             };
-            let regions = links.directory.regions().into_iter();
-            let shards = regions.filter(|(other, _)| *other == successor);
-            let shards =
-                shards.flat_map(|(successor, shards)| placement::shard_groups(successor, shards));
+            let table = links.directory.shard_table(successor);
+            let shards = table
+                .into_iter()
+                .flat_map(|table| Shard::all(&table, successor));
             try_join_all(
                 shards.map(|shard| {
                     self.until_taken_over_in(shard, *region, standing.losses, deadline)
@@ -159,7 +159,7 @@ impl Successors {
     /// among those of the region.
     async fn until_taken_over_in(
         &self,
-        shard: GroupId,
+        shard: Shard,
         lost: RegionId,
         number: u32,
         deadline: Instant,
@@ -171,7 +171,9 @@ impl Successors {
                     known.retain(|(_, (region, other))| *region != lost || *other == number);
                     known.insert((shard, (lost, number)));
                 }
-                Err(error) if time_left(deadline).is_err() => return Err(error),
+                Err(error) if error == TryError::OTHER_SHARD || time_left(deadline).is_err() => {
+                    return Err(error);
+                }
                 Err(_not_yet) => sleep(TAKEOVER_CHECK_INTERVAL).await,
             }
         }
@@ -191,7 +193,7 @@ impl Successors {
     /// the lost region `own`. Fails before. With a `loss` of 0, it need not have taken anything over.
     pub(crate) async fn last_change_after_takeover(
         &self,
-        there: GroupId,
+        there: Shard,
         own: RegionId,
         loss: u32,
     ) -> Result<u64, TryError> {
@@ -211,6 +213,7 @@ pub(crate) struct TakenOverQuery(pub(crate) RegionId);
 impl GroupQuery for TakenOverQuery {
     const NUMBER: u8 = 16;
     const ANSWER_NUMBER: u8 = 15;
+    const SPANS_SLOTS: bool = true;
     type Answer = (TakeoverState, u64);
     type Part = LocalNode;
 

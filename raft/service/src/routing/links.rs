@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use interface::Refused;
-use model::id::{GroupId, RegionId, SessionId};
-use model::placement;
+use model::id::{GroupId, RegionId, SessionId, Slot};
+use model::placement::ShardTable;
 
-use crate::error::TryError;
+use crate::error::{NotReadyReason, TryError};
 use raft_api::shard::{Peers, Topology};
 
 /// The groups and nodes of the cluster, while the service is attached.
@@ -18,22 +18,44 @@ pub(crate) struct Links {
     pub(crate) peers: Arc<dyn Peers>,
 }
 
+impl Links {
+    /// A region's table, as this node knows it.
+    pub(crate) fn table(&self, region: RegionId) -> Result<ShardTable, TryError> {
+        let table = self.directory.shard_table(region);
+        table.ok_or(TryError::NotReady(NotReadyReason::Stale))
+    }
+
+    /// The table of a region in which a session may live. "Not found" if there is no such region.
+    pub(super) fn table_for(
+        &self,
+        session: SessionId,
+        home: RegionId,
+    ) -> Result<ShardTable, TryError> {
+        let table = self.directory.shard_table(home);
+        Ok(table
+            .filter(|_| session.is_well_formed())
+            .ok_or(Refused::NotFound)?)
+    }
+
+    /// The group that has a slot now, in the region of a group that had it.
+    pub(crate) fn present_group(&self, former: GroupId, slot: Slot) -> Result<GroupId, TryError> {
+        let GroupId::Shard(region, _) = former else {
+            return Ok(former);
+        };
+        Ok(GroupId::Shard(region, self.table(region)?.shard_of(slot)))
+    }
+
+    /// Whether a group comes from a split.
+    pub(super) fn is_child(&self, group: GroupId) -> bool {
+        matches!(group, GroupId::Shard(region, shard) if self.table(region).is_ok_and(|table| table.origin(shard).is_some()))
+    }
+}
+
 /// The group that has a session if the session lives in region `home`. "Not found" if there is no such region.
 pub(crate) fn group_in_region(
     links: &Links,
     session: SessionId,
     home: RegionId,
 ) -> Result<GroupId, TryError> {
-    let (region, shards) = links.directory.region();
-    let shards = match home == region {
-        true => Some(shards),
-        false => {
-            let regions = links.directory.regions();
-            let found = regions.iter().find(|(region, _)| *region == home);
-            found.map(|(_, shards)| *shards)
-        }
-    };
-    let shards = shards.filter(|_| session.is_well_formed());
-    let shards = shards.ok_or(Refused::NotFound)?;
-    Ok(placement::group_in_region(session, home, shards))
+    Ok(links.table_for(session, home)?.group_of(session, home))
 }

@@ -39,3 +39,18 @@ pub(crate) async fn pause_before_retry(node: &LocalNode, deadline: Instant) -> b
     sleep(pause).await;
     true
 }
+
+/// Begins again after [`TryError::OTHER_SHARD`], until the deadline. Each attempt must choose its shards anew.
+pub(crate) async fn with_present_tables<T, F: Future<Output = Result<T, TryError>>>(
+    node: &LocalNode,
+    deadline: Instant,
+    attempt: impl Fn() -> F,
+) -> Result<T, TryError> {
+    loop {
+        match attempt().await {
+            Err(TryError::OTHER_SHARD) => {}
+            end => return end,
+        }
+        retry_after(node, TryError::OTHER_SHARD, deadline).await?;
+    }
+}

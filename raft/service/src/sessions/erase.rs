@@ -12,21 +12,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bincode::{Decode, Encode};
 use futures::future::join_all;
 use interface::{Receipt, Refused};
 use model::format::Format;
 use model::id::{GroupId, NodeId, RegionId, SessionId, SessionKey, TenantId, Version};
 use model::meta::MetaState;
 use model::meta::records::{RecordMove, RecordPlace};
-use model::placement;
-use model::shard::{self, Command, Erase, Location, MoveStep, Outcome, Rejection};
+use model::shard::{Command, Erase, Location, MoveStep, Outcome, Rejection};
 use model::tagged::Added;
-use model::tenant::{Actor, Policy};
+use model::tenant::{Actor, Policy, slot_of};
 use tokio::time::Instant;
 
 use crate::core_parts::Core;
-use crate::encryption::tenant_keys::erasure_of_names;
 use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
 use crate::regions::homes::{ALL_REGIONS_TIMEOUT, Homes};
@@ -34,8 +31,9 @@ use crate::regions::states::Regions;
 use crate::routing::links::{Links, group_in_region};
 use crate::routing::proposer::Proposer;
 use crate::routing::router::Router;
-use crate::routing::router::query::{GroupQuery, NodeRequest, Queried};
+use crate::routing::shards::Shard;
 use crate::sessions::names::Names;
+use crate::sessions::receipts::{ErasureQuery, PurgedAfterSplits, PurgedErasures};
 use crate::tenancy::session_limits::SessionLimits;
 
 /// Timeout for one region, before the next one is tried.
@@ -143,29 +141,27 @@ impl Erasures {
         session: Option<SessionId>,
     ) -> Result<Option<Receipt>, TryError> {
         let links = self.node.links()?;
-        let groups = match session {
+        let shards = || match session {
             Some(session) => self
                 .regions
-                .groups_for_session(&links, SessionKey { tenant, session })?,
+                .shards_for_session(&links, SessionKey { tenant, session }),
             None => {
-                let mut groups = self.regions.shards_of(&links, tenant)?;
+                let mut shards = self.regions.shards_of(&links, tenant)?;
                 if self.node.writes_format(Format::SEALED_NAMES)? {
                     // It may have the tenant's name key.
-                    groups.push(self.regions.keys_group(tenant)?);
+                    shards.push(self.regions.keys_group(tenant)?.into());
                 }
-                groups
+                Ok(shards)
             }
         };
         let until = Instant::now() + ALL_REGIONS_TIMEOUT;
-        let queries = groups.iter();
-        let queries = queries.map(|group| {
-            self.router
-                .query(*group, ErasureQuery { tenant, session }, until)
-        });
-        let queried = join_all(queries).await;
+        let queried = self
+            .router
+            .query_each(&shards, &ErasureQuery { tenant, session }, until)
+            .await?;
         let mut unaware = Vec::new();
         let (mut erased, mut pending, mut silent) = (Vec::new(), Vec::new(), None);
-        for (group, queried) in groups.into_iter().zip(queried) {
+        for (Shard { group, .. }, queried) in queried {
             match queried {
                 Ok(Some(number)) => erased.push((group, number)),
                 queried => {
@@ -241,9 +237,12 @@ impl Erasures {
         }
         let asked = by_region.into_iter().flat_map(|(region, groups)| {
             let nodes = links.directory.nodes_of(region).into_iter();
-            nodes.map(move |node| (node, groups.clone()))
+            let table = links.directory.shard_table(region);
+            let shards = table
+                .filter(|table| !table.splits().is_empty())
+                .map(|table| table.shards());
+            nodes.map(move |node| self.unless_purged(node, shards, groups.clone()))
         });
-        let asked = asked.map(|(node, groups)| self.unless_purged(node, groups));
         let nodes = join_all(asked).await.into_iter().flatten().collect();
         Receipt {
             regions: regions.into_iter().collect(),
@@ -251,11 +250,24 @@ impl Erasures {
         }
     }
 
-    /// Returns the node if its disk may still have what was erased, or if it does not answer.
-    async fn unless_purged(&self, node: NodeId, erasures: Vec<(GroupId, u64)>) -> Option<NodeId> {
+    /// Returns the node if its disk may still have what was erased, or if it does not answer. `shards` is the number
+    /// of its region's shards, if any was split.
+    async fn unless_purged(
+        &self,
+        node: NodeId,
+        shards: Option<u16>,
+        erasures: Vec<(GroupId, u64)>,
+    ) -> Option<NodeId> {
         let count = u32::try_from(erasures.len()).unwrap_or(u32::MAX);
         let ask = PurgedErasures(erasures);
-        let gone = self.router.request_any_node(&*self.node, node, &ask).await;
+        let gone = match shards {
+            Some(shards) => {
+                self.router
+                    .request_any_node(&*self.node, node, &PurgedAfterSplits(shards, ask))
+                    .await
+            }
+            None => self.router.request_any_node(&*self.node, node, &ask).await,
+        };
         (gone != Ok(count)).then_some(node)
     }
 
@@ -360,7 +372,10 @@ impl Erasures {
                     .await
             })
         };
-        let slot_shard = slot_shard.filter(|slot_shard| *slot_shard != group);
+        // A split may part any other slot from the tenant's before the command is applied.
+        let has_tenants_slot = key.session.slot() == slot_of(key.tenant);
+        let slot_shard = slot_shard
+            .filter(|slot_shard| !has_tenants_slot || slot_shard.region() != group.region());
         let (Some(slot_shard), Some(limit)) = (slot_shard, policy.session_limit) else {
             return propose(policy.session_limit).await;
         };
@@ -382,46 +397,5 @@ impl Erasures {
             self.session_limits.release(slot_shard, key).await;
         }
         outcome
-    }
-}
-
-/// The number of the erasure of a session, or of a whole tenant. `None` if nothing was erased.
-#[derive(Encode, Decode)]
-pub(crate) struct ErasureQuery {
-    pub(crate) tenant: TenantId,
-    pub(crate) session: Option<SessionId>,
-}
-
-impl GroupQuery for ErasureQuery {
-    const NUMBER: u8 = 12;
-    const ANSWER_NUMBER: u8 = 11;
-    type Answer = Option<u64>;
-    type Part = LocalNode;
-
-    async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
-        if self.session.is_none() && at.group.id() == placement::directory_group(node.region) {
-            return Ok(erasure_of_names(&at.view, self.tenant)?);
-        }
-        Ok(shard::erasure(&at.view, self.tenant, self.session)?)
-    }
-}
-
-/// Answers how many of these erasures have left the node's disk completely.
-#[derive(Encode, Decode)]
-pub(crate) struct PurgedErasures(pub(crate) Vec<(GroupId, u64)>);
-
-impl NodeRequest for PurgedErasures {
-    const NUMBER: u8 = 6;
-    type Part = LocalNode;
-
-    async fn answer(&self, node: &LocalNode) -> Result<u32, TryError> {
-        let directory = node.links()?.directory;
-        let is_gone = |(group, number): &&(GroupId, u64)| {
-            directory
-                .purged_erasures(*group)
-                .is_none_or(|done| done >= *number)
-        };
-        let gone = self.0.iter().filter(is_gone).count();
-        Ok(u32::try_from(gone).unwrap_or(u32::MAX))
     }
 }

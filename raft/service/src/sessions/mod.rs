@@ -16,7 +16,7 @@
 //! | `watch/` | `Watches`: the changes of a session, in order |
 //! | `names/` | `Names`: sessions by name |
 //! | `activity/` | `Activity`: which API keys have used a session |
-//! | `erase.rs` | `Erasures`: erasures and their receipts; undeletion |
+//! | `erase.rs`, `receipts.rs` | `Erasures`: erasures and their receipts; undeletion |
 
 pub(crate) mod activity;
 pub(crate) mod admission;
@@ -30,6 +30,7 @@ pub(crate) mod old_deltas;
 mod older_leader;
 pub(crate) mod queue;
 pub(crate) mod reads;
+pub(crate) mod receipts;
 pub(crate) mod session_sizes;
 pub(crate) mod shard_writer;
 pub(crate) mod waiters;

@@ -20,6 +20,7 @@ use crate::node::local_node::LocalNode;
 use crate::node::view::View;
 use crate::regions::homes::Homes;
 use crate::routing::router::Router;
+use crate::routing::shards::Shard;
 use crate::routing::wire::payloads::PartRequest;
 use crate::routing::wire::{Reply, Request};
 use crate::sessions::documents::Documents;
@@ -224,10 +225,11 @@ impl SessionSizes {
             timeout: QUERY_TIMEOUT,
         };
         let deadline = Instant::now() + QUERY_TIMEOUT;
-        let asked = |_| Request::List(part.clone());
+        let shard = Shard::of_session(&links, session, group.region().unwrap_or(self.node.region))?;
+        let asked = |_| Request::List(part.clone()).in_slots(shard.slots);
         let rows = match self
             .router
-            .ask_replicas(&links, group, asked, deadline)
+            .ask_replicas(&links, shard.group, asked, deadline)
             .await?
         {
             Reply::Listed(part) => part.rows,

@@ -357,6 +357,8 @@ impl Writes {
                         avoid.clear();
                         avoid.push(node);
                     }
+                    // The same node usually leads the child.
+                    Err(TryError::OTHER_SHARD) => {}
                     Err(TryError::NotReady(_) | TryError::Unknown) => avoid.push(node),
                     Err(_) => {}
                 }

@@ -30,6 +30,7 @@ pub(crate) struct AnalyticsQuery(pub(crate) TenantId);
 
 impl GroupQuery for AnalyticsQuery {
     const NUMBER: u8 = 6;
+    const SPANS_SLOTS: bool = true;
     type Answer = SessionAnalytics;
     type Part = LocalNode;
 

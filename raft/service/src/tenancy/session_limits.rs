@@ -10,7 +10,7 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 use futures::future::try_join_all;
 use interface::Refused;
-use model::id::{GroupId, SessionKey, TenantId};
+use model::id::{GroupId, SessionId, SessionKey, TenantId};
 use model::meta::history::SpreadSessions;
 use model::meta::tenants;
 use model::shard::{
@@ -25,8 +25,10 @@ use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
 use crate::regions::states::Regions;
 use crate::routing::proposer::Proposer;
+use crate::routing::retry::with_present_tables;
 use crate::routing::router::Router;
 use crate::routing::router::query::{GroupQuery, Queried};
+use crate::routing::shards::Shard;
 
 /// How long the other shards may take to answer. It leaves time for the rest of a write's try.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -87,26 +89,56 @@ impl SessionLimits {
         let Some(spread) = spread?? else {
             return Ok(None);
         };
-        let slot_shard = self.regions.slot_shard_of(&self.node.links()?, tenant)?;
-        let counted = self.count_in(slot_shard, tenant, spread, deadline);
+        let begun = Instant::now();
+        let counted = with_present_tables(&self.node, deadline, || async move {
+            let slot_shard = self.regions.slot_shard_of(&self.node.links()?, tenant)?;
+            self.count_in(slot_shard, tenant, spread, begun, deadline)
+                .await?;
+            Ok(Some(slot_shard.group))
+        });
         Box::pin(counted).await.map_err(|error| match error {
             TryError::NotReady(_) => error,
             _ => TryError::NotReady(NotReadyReason::NoQuorum),
-        })?;
-        Ok(Some(slot_shard))
+        })
     }
 
+    /// What the shard of a tenant's slot has stored, and its log time. The shard has the row from then on, so a split
+    /// adds the sessions of the other half to it, also while they are being counted.
+    async fn stored_count(
+        &self,
+        slot_shard: Shard,
+        tenant: TenantId,
+        deadline: Instant,
+    ) -> Result<(SessionsElsewhere, UnixMillis), TryError> {
+        let query = || {
+            self.router
+                .query(slot_shard, ElsewhereQuery(tenant), deadline)
+        };
+        let stored = query().await?;
+        if stored.0 != SessionsElsewhere::default() {
+            return Ok(stored);
+        }
+        // No session has this id, so the step only stores the row.
+        self.propose(
+            slot_shard.group,
+            tenant,
+            ElsewhereStep::Release(SessionId::FIRST),
+            deadline,
+        )
+        .await?;
+        query().await
+    }
+
+    /// `begun` is the start of the request's first try to count.
     async fn count_in(
         &self,
-        slot_shard: GroupId,
+        slot_shard: Shard,
         tenant: TenantId,
         spread: SpreadSessions,
+        begun: Instant,
         deadline: Instant,
     ) -> Result<(), TryError> {
-        let (known, began) = self
-            .router
-            .query(slot_shard, ElsewhereQuery(tenant), deadline)
-            .await?;
+        let (known, began) = self.stored_count(slot_shard, tenant, deadline).await?;
         let limited_since = spread.since;
         let is_counted = known.count.limited_since >= limited_since;
         if is_counted
@@ -118,7 +150,13 @@ impl SessionLimits {
             return Ok(());
         }
         let mut shards = self.regions.shards_of(&self.node.links()?, tenant)?;
-        let is_lost = |shard: &GroupId| {
+        if shards
+            .iter()
+            .any(|shard| shard.group == slot_shard.group && *shard != slot_shard)
+        {
+            return Err(TryError::OTHER_SHARD);
+        }
+        let is_lost = |shard: &Shard| {
             shard
                 .region()
                 .is_some_and(|region| self.regions.is_lost(region))
@@ -130,6 +168,11 @@ impl SessionLimits {
         let until = deadline.min(Instant::now() + COUNT_TIMEOUT);
         let mut sessions: u64 = match self.counters(tenant, shards, until).await {
             Ok(counters) => counters.iter().map(|shard| shard.live).sum(),
+            Err(error @ TryError::OTHER_SHARD)
+                if !is_counted || begun.elapsed() < COUNT_TIMEOUT =>
+            {
+                return Err(error);
+            }
             // The last count is still an upper bound. Without one, most tenants have no sessions elsewhere.
             Err(_) if is_counted || !spread.was_unlimited => return Ok(()),
             Err(error) => return Err(error),
@@ -149,7 +192,8 @@ impl SessionLimits {
                 began,
                 released: known.released,
             };
-            self.propose(slot_shard, tenant, step, deadline).await?;
+            self.propose(slot_shard.group, tenant, step, deadline)
+                .await?;
         }
         Ok(())
     }
@@ -158,7 +202,7 @@ impl SessionLimits {
     pub(crate) async fn counters(
         &self,
         tenant: TenantId,
-        shards: Vec<GroupId>,
+        shards: Vec<Shard>,
         deadline: Instant,
     ) -> Result<Vec<TenantCounters>, TryError> {
         let query = |shard| self.router.query(shard, CountersQuery(tenant), deadline);
@@ -220,6 +264,7 @@ pub(crate) struct CountersQuery(TenantId);
 
 impl GroupQuery for CountersQuery {
     const NUMBER: u8 = 34;
+    const SPANS_SLOTS: bool = true;
     type Answer = TenantCounters;
     type Part = LocalNode;
 
@@ -234,6 +279,7 @@ pub(crate) struct ElsewhereQuery(TenantId);
 
 impl GroupQuery for ElsewhereQuery {
     const NUMBER: u8 = 35;
+    const SPANS_SLOTS: bool = true;
     type Answer = (SessionsElsewhere, UnixMillis);
     type Part = LocalNode;
 

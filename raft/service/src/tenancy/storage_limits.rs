@@ -16,13 +16,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
-use futures::future::join_all;
 use futures::stream::{self, StreamExt as _};
 use interface::Refused;
-use model::id::{GroupId, TenantId};
+use model::id::{GroupId, Slot, TenantId};
 use model::limits::MAX_DOCUMENT_BYTES;
 use model::lru::Lru;
 use model::meta::tenants;
+use model::shard::split::SplitState;
 use model::shard::{self, Command, Outcome, TenantCounters};
 use model::tenant::{Limits, Plans};
 use parking_lot::Mutex;
@@ -274,17 +274,24 @@ impl StorageLimits {
             return bytes;
         }
         let now = Instant::now();
-        let groups = self
-            .node
-            .links()
-            .and_then(|links| self.regions.shards_of(&links, tenant));
-        let queries = groups.unwrap_or_default().into_iter();
-        let queries = queries.map(|group| {
-            self.router
-                .query(group, LiveBytesQuery(tenant), now + QUERY_TIMEOUT)
-        });
-        let bytes = join_all(queries).await.into_iter().flatten();
-        let bytes = bytes.fold(0, u64::saturating_add);
+        let shards = || self.regions.shards_of(&self.node.links()?, tenant);
+        let answers = self
+            .router
+            .query_each(&shards, &LiveBytesQuery(tenant), now + QUERY_TIMEOUT)
+            .await;
+        let answers = answers
+            .unwrap_or_default()
+            .into_iter()
+            .map(|(_, answer)| answer);
+        let is_split = answers
+            .clone()
+            .any(|answer| answer == Err(TryError::OTHER_SHARD));
+        let bytes = answers.flatten().fold(0, u64::saturating_add);
+        if is_split {
+            // The sum lacks a shard that is being split, so it does not replace the last one.
+            let last = self.stored_bytes.estimate(tenant, 0);
+            return bytes.max(last.map_or(0, |(last, _)| last));
+        }
         let learnt = self.stored_bytes.with(tenant, |known| {
             known.answer = Some((bytes, now));
             known.grown = known.under_way;
@@ -314,13 +321,16 @@ impl StorageLimits {
         let Some(budget) = limits.retained_bytes() else {
             return Ok(None);
         };
-        let shards = match limits.live_sessions {
-            Some(_) => 1,
-            None => u64::from(self.node.links()?.directory.region().1),
+        let view = View::of(group)?;
+        let shards = match (limits.live_sessions, SplitState::load(&view)?.slots) {
+            (Some(_), _) => 1,
+            // As if all shards had the size of this one.
+            (None, Some(slots)) => u64::from(Slot::COUNT / slots.width().max(1)),
+            (None, None) => u64::from(self.node.links()?.table(self.node.region)?.founded()),
         };
         let share = budget / shards.div_ceil(4).max(1);
         let budget = share.max(largest_document().min(budget));
-        let bytes = shard::retained_bytes(&View::of(group)?, tenant)?;
+        let bytes = shard::retained_bytes(&view, tenant)?;
         Ok((bytes > budget).then_some(budget))
     }
 
@@ -372,6 +382,7 @@ pub(crate) struct LiveBytesQuery(pub(crate) TenantId);
 impl GroupQuery for LiveBytesQuery {
     const NUMBER: u8 = 22;
     const ANSWER_NUMBER: u8 = 19;
+    const SPANS_SLOTS: bool = true;
     type Answer = u64;
     type Part = LocalNode;
 

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use bincode::{Decode, Encode};
-use futures::future::{join_all, try_join_all};
+use futures::future::join_all;
 use interface::Refused;
 use model::calendar::{Day, Month};
 use model::format::Format;
-use model::id::{GroupId, RegionId, TenantId};
+use model::id::{RegionId, TenantId};
 use model::meta::history;
 use model::shard::{
     AuditEvent, AuditRecord, CallCounts, CallRequest, CallsByRegion, Command, LedgerHead,
@@ -94,7 +94,7 @@ impl Usage {
         to: Day,
     ) -> Result<BTreeMap<RegionId, Vec<DayUsage>>, TryError> {
         let regions = self
-            .ask_shards(tenant, || DaysQuery { tenant, from, to })
+            .ask_shards(tenant, DaysQuery { tenant, from, to })
             .await?;
         let rows = |days: Vec<_>| {
             days.into_iter()
@@ -112,17 +112,19 @@ impl Usage {
     async fn ask_shards<Q: GroupQuery<Part = LocalNode>>(
         &self,
         tenant: TenantId,
-        query: impl Fn() -> Q + Send + Sync,
+        query: Q,
     ) -> Result<BTreeMap<RegionId, Vec<Q::Answer>>, TryError> {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
-        let (_, shards) = self.ledgers.ledger_and_shards(tenant)?;
-        let mut queries = Vec::new();
-        for shard in &shards {
-            queries.push(self.router.query(*shard, query(), deadline));
-        }
-        let answers = try_join_all(queries).await?;
+        let shards = || Ok(self.ledgers.ledger_and_shards(tenant)?.1);
+        let answers = self
+            .router
+            .query_all(&shards, &query, deadline)
+            .await?
+            .into_iter();
         let mut regions: BTreeMap<RegionId, Vec<Q::Answer>> = BTreeMap::new();
-        for (region, answer) in shards.into_iter().filter_map(GroupId::region).zip(answers) {
+        for (region, answer) in
+            answers.filter_map(|(shard, answer)| Some((shard.region()?, answer)))
+        {
             regions.entry(region).or_default().push(answer);
         }
         Ok(regions)
@@ -279,7 +281,7 @@ impl Usage {
         &self,
         tenant: TenantId,
     ) -> Result<BTreeMap<RegionId, SessionAnalytics>, TryError> {
-        let regions = self.ask_shards(tenant, || AnalyticsQuery(tenant)).await?;
+        let regions = self.ask_shards(tenant, AnalyticsQuery(tenant)).await?;
         let sum = |(region, shards): (_, Vec<SessionAnalytics>)| {
             let none = SessionAnalytics::default();
             (region, shards.iter().fold(none, SessionAnalytics::merge))

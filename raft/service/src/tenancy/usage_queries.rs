@@ -49,6 +49,7 @@ pub(crate) struct DaysQuery {
 
 impl GroupQuery for DaysQuery {
     const NUMBER: u8 = 3;
+    const SPANS_SLOTS: bool = true;
     type Answer = Vec<(Day, DailyFigures)>;
     type Part = LocalNode;
 

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use interface::GatewayInfo;
 use model::id::{GroupId, NodeId, RegionId};
 use model::meta::{MetaCommand, MetaOutcome, MetaState};
+use model::placement::ShardTable;
 use model::state::StateRead;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -20,6 +21,7 @@ use super::gate::PauseGate;
 use super::links::{Links, round_trip};
 use super::meta_group::FakeMetaGroup;
 use super::record_groups::{FakeRecordGroups, node_of};
+use super::splits::FakeShards;
 use crate::Service;
 use raft_api::shard::{
     BarrierError, MetaGroup, PeerError, Peers, ProposeError, ReplicaClosed, ServiceHandler,
@@ -66,7 +68,9 @@ pub(super) struct Cluster {
     pub(super) links: Arc<Links>,
     pub(super) meta: FakeMetaGroup,
     pub(super) records: FakeRecordGroups,
+    /// Those with which the regions were founded.
     pub(super) groups: HashMap<GroupId, Arc<FakeGroup>>,
+    pub(super) shards: Arc<FakeShards>,
     pub(super) nodes: BTreeMap<NodeId, Mutex<Option<Node>>>,
 }
 
@@ -114,11 +118,14 @@ impl Handle {
             .expect("a state in memory can be read")
     }
 
+    fn table(&self, region: RegionId) -> ShardTable {
+        self.cluster.shards.table(self.node, region)
+    }
+
     pub(super) fn group(&self, id: GroupId) -> Option<Arc<FakeGroup>> {
         self.cluster
-            .groups
-            .get(&id)
-            .cloned()
+            .shards
+            .group(id)
             .or_else(|| self.cluster.records.get(id, || self.map()))
     }
 }
@@ -133,14 +140,25 @@ impl Topology for Handle {
     }
 
     fn region(&self) -> (RegionId, u16) {
-        (self.region, SHARDS)
+        (self.region, self.table(self.region).shards())
+    }
+
+    fn shard_table(&self, region: RegionId) -> Option<ShardTable> {
+        let exists = region == self.region || self.map().regions.contains_key(&region);
+        exists.then(|| self.table(region))
+    }
+
+    fn has_split_remains(&self, shards: u16) -> bool {
+        self.cluster
+            .shards
+            .has_remains(self.me(), self.region, shards)
     }
 
     fn regions(&self) -> Vec<(RegionId, u16)> {
         self.map()
             .regions
             .into_keys()
-            .map(|region| (region, SHARDS))
+            .map(|region| (region, self.table(region).shards()))
             .collect()
     }
 

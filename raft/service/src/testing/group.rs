@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use model::id::{GroupId, NodeId, TenantId};
-use model::shard::{self, Command, Event, Outcome, ShardEntry, ShardHead};
+use model::shard::split::{OwnView, SplitState};
+use model::shard::{self, Command, Event, Outcome, Rejection, ShardEntry, ShardHead};
 use model::state::{Key, StateRead};
 use model::testing::MemoryState;
 use model::time::{Clock, UnixMillis};
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 
 use super::FakeClock;
 use crate::Service;
+use crate::node::view::View;
 use raft_api::log_time::TimeStatus;
 use raft_api::shard::{BarrierError, EventSink, ProposeError, ReplicaClosed, ShardGroup};
 use raft_api::watch;
@@ -64,6 +66,8 @@ struct GroupState {
     faults: VecDeque<Fault>,
     /// How long it takes to store a chunk.
     chunk_time: Duration,
+    /// The first state of a shard that was split off, until it is taken.
+    child: Option<MemoryState>,
 }
 
 /// A group of replicas on fake nodes.
@@ -95,12 +99,30 @@ impl FakeGroup {
             replicas: sinks.map(|(node, sink)| (node, replica(sink))).collect(),
             faults: VecDeque::new(),
             chunk_time: Duration::ZERO,
+            child: None,
         };
         Self {
             id,
             clock,
             state: Mutex::new(state),
         }
+    }
+
+    /// The shard that was split off, with the same nodes and leader.
+    pub(super) fn take_child(&self, id: GroupId) -> Self {
+        let mut parent = self.state.lock();
+        let first = Arc::new(parent.child.take().expect("the shard was divided"));
+        let sinks = parent
+            .replicas
+            .iter()
+            .map(|(node, replica)| (*node, Weak::clone(&replica.sink)));
+        let mut child = Self::new(id, Arc::clone(&self.clock), sinks);
+        let state = child.state.get_mut();
+        state.leader = parent.leader;
+        for replica in state.replicas.values_mut() {
+            replica.state = Arc::clone(&first);
+        }
+        child
     }
 
     /// The replica on a node, if it has one.
@@ -212,6 +234,7 @@ impl FakeGroup {
     fn catch_up(&self) -> Vec<(NodeId, Vec<Outcome>)> {
         let mut outcomes = Vec::new();
         let mut told: Vec<(Weak<Service>, Vec<Event>, Vec<TenantId>)> = Vec::new();
+        let mut divided = Vec::new();
         let mut guard = self.state.lock();
         let state = &mut *guard;
         for (node, replica) in &mut state.replicas {
@@ -221,6 +244,10 @@ impl FakeGroup {
                 let applied = shard::apply(Arc::make_mut(&mut replica.state), entry)
                     .expect("a state in memory can be read");
                 replica.applied += 1;
+                if let Some(child) = &applied.child {
+                    state.child = Some(replica.state.fork(child));
+                    divided.push(Weak::clone(&replica.sink));
+                }
                 let tenants = applied.active_tenants.into_iter().collect();
                 told.push((Weak::clone(&replica.sink), applied.events, tenants));
                 outcomes.retain(|(other, _)| other != node);
@@ -236,6 +263,9 @@ impl FakeGroup {
                 sink.ledgers_changed(self.id, &tenants);
             }
         }
+        for sink in divided.iter().filter_map(Weak::upgrade) {
+            sink.snapshot_installed(self.id);
+        }
         drop(guard);
         outcomes
     }
@@ -244,6 +274,13 @@ impl FakeGroup {
         let state = self.state.lock();
         let replica = state.replicas.get(&node);
         read(replica.expect("handles are made for nodes with a replica"))
+    }
+}
+
+fn answer(outcome: Option<Outcome>) -> Result<Outcome, ProposeError> {
+    match outcome {
+        Some(Outcome::Rejected(Rejection::OtherShard)) => Err(ProposeError::OtherShard),
+        outcome => outcome.ok_or(ProposeError::Unknown),
     }
 }
 
@@ -342,7 +379,7 @@ impl ShardGroup for Handle {
             Some(Fault::SlowAnswer(delay)) => {
                 let outcome = self.group.commit(command);
                 tokio::time::sleep(delay).await;
-                return outcome.ok_or(ProposeError::Unknown);
+                return answer(outcome);
             }
             Some(Fault::SlowLost(delay)) => {
                 tokio::time::sleep(delay).await;
@@ -359,7 +396,7 @@ impl ShardGroup for Handle {
                 }
             }
         }
-        self.group.commit(command).ok_or(ProposeError::Unknown)
+        answer(self.group.commit(command))
     }
 
     async fn barrier(&self, timeout: Duration) -> Result<(), BarrierError> {
@@ -376,9 +413,14 @@ impl ShardGroup for Handle {
     }
 
     fn view(&self) -> Result<Arc<dyn StateRead + Send + Sync>, ReplicaClosed> {
-        Ok(self
+        let state = self
             .group
-            .with(self.node, |replica| Arc::clone(&replica.state) as _))
+            .with(self.node, |replica| Arc::clone(&replica.state));
+        let Some(slots) = SplitState::load(&*state).ok().and_then(|split| split.slots) else {
+            return Ok(state);
+        };
+        let state = View::from(state as Arc<dyn StateRead + Send + Sync>);
+        Ok(Arc::new(OwnView { state, slots }))
     }
 
     fn log_time(&self) -> UnixMillis {

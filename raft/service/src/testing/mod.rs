@@ -5,6 +5,7 @@
 //! | `group.rs` | a log whose replicas apply at once, and the faults of proposals |
 //! | `region.rs` | nodes with their services, and the faults of calls between them |
 //! | `regions.rs` | three regions that are far from each other, whose nodes stop and start |
+//! | `splits.rs` | the steps of a split, and tables that are behind |
 //! | `gate.rs` | pauses a fake process |
 //! | `links.rs` | the links between regions, which may be cut |
 //! | `meta_group.rs` | the meta group of these regions, which has a leader only while it has a quorum |
@@ -23,12 +24,14 @@ mod region;
 mod regions;
 #[cfg(test)]
 pub(crate) mod requests;
+mod splits;
 
 pub use cluster::{AP, EU, US};
 pub use group::{FakeGroup, Fault};
 pub use key_scanner::KeyScanner;
 pub use region::{CallFault, FakeRegion};
 pub use regions::FakeRegions;
+pub use splits::Splitter;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -11,11 +11,13 @@ use model::format::Format;
 use model::id::{GroupId, NodeId, RegionId};
 use model::meta::{self, MetaCommand, MetaEntry, MetaOutcome};
 use model::placement;
+use model::placement::ShardTable;
 use model::state::StateRead;
 use model::testing::MemoryState;
 use model::time::Clock;
 use parking_lot::Mutex;
 
+use super::splits::{FakeShards, Splitter};
 use super::{FakeClock, FakeGroup};
 use crate::{KeyRing, MasterKey, Service, ServiceConfig};
 use raft_api::shard::{
@@ -92,10 +94,9 @@ impl Peers for Link {
 struct NodeView {
     me: NodeId,
     region: RegionId,
-    shards: u16,
+    shards: Arc<FakeShards>,
     /// The number of nodes.
     nodes: u64,
-    groups: HashMap<GroupId, Arc<FakeGroup>>,
     meta: Arc<FakeMeta>,
 }
 
@@ -149,17 +150,27 @@ impl Topology for NodeView {
     }
 
     fn region(&self) -> (RegionId, u16) {
-        (self.region, self.shards)
+        (
+            self.region,
+            self.shards.table(self.me, self.region).shards(),
+        )
+    }
+
+    fn shard_table(&self, region: RegionId) -> Option<ShardTable> {
+        (region == self.region).then(|| self.shards.table(self.me, region))
+    }
+
+    fn has_split_remains(&self, shards: u16) -> bool {
+        self.shards.has_remains(self.me(), self.region, shards)
     }
 
     fn local_replica(&self, group: GroupId) -> Option<Arc<dyn ShardGroup>> {
-        let group = self.groups.get(&group)?;
-        FakeGroup::replica(group, self.me)
+        FakeGroup::replica(&self.shards.group(group)?, self.me)
     }
 
     fn replicas(&self, group: GroupId) -> Vec<NodeId> {
-        self.groups
-            .get(&group)
+        self.shards
+            .group(group)
             .map(|group| group.nodes())
             .unwrap_or_default()
     }
@@ -179,7 +190,7 @@ pub struct FakeRegion {
     /// The clock of all nodes.
     pub clock: Arc<FakeClock>,
     region: RegionId,
-    shards: u16,
+    shards: Arc<FakeShards>,
     groups: HashMap<GroupId, Arc<FakeGroup>>,
     services: HashMap<NodeId, Arc<Service>>,
     network: Arc<Network>,
@@ -231,6 +242,7 @@ impl FakeRegion {
                 .map(|node| (NodeId(node), meta::NodeAddress::default()))
                 .collect(),
         });
+        let shards = Arc::new(FakeShards::new(shards, groups.clone()));
         for (node, service) in &services {
             network
                 .services
@@ -239,9 +251,8 @@ impl FakeRegion {
             let topology = NodeView {
                 me: *node,
                 region,
-                shards,
+                shards: Arc::clone(&shards),
                 nodes,
-                groups: groups.clone(),
                 meta: Arc::clone(&meta),
             };
             let link = Link {
@@ -287,13 +298,17 @@ impl FakeRegion {
         Arc::clone(&self.services[&NodeId(node)])
     }
 
-    /// The shard group in which a session is created.
+    /// The shard that has a session.
     ///
     /// # Panics
-    /// When the session is of another region.
+    /// Between the publication of its split and the division.
     #[must_use]
     pub fn group(&self, session: model::id::SessionId) -> Arc<FakeGroup> {
-        Arc::clone(&self.groups[&placement::birth_group(session, self.shards)])
+        self.group_by_id(
+            self.shards
+                .newest_table(self.region)
+                .group_of(session, self.region),
+        )
     }
 
     /// The group with this id.
@@ -302,10 +317,20 @@ impl FakeRegion {
     /// When there is none.
     #[must_use]
     pub fn group_by_id(&self, group: GroupId) -> Arc<FakeGroup> {
-        Arc::clone(&self.groups[&group])
+        self.shards.group(group).expect("the group exists")
     }
 
-    /// All groups.
+    /// Splits the region's shards.
+    #[must_use]
+    pub fn splitter(&self) -> Splitter {
+        Splitter {
+            shards: Arc::clone(&self.shards),
+            meta: Arc::<FakeMeta>::clone(&self.meta),
+            region: self.region,
+        }
+    }
+
+    /// The groups with which the region was founded.
     pub fn groups(&self) -> impl Iterator<Item = &Arc<FakeGroup>> {
         self.groups.values()
     }

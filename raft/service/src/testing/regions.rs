@@ -4,7 +4,7 @@
 //! A node that was killed has only the state of its groups when it starts again. The node of a region leads the
 //! region's shards as soon as it runs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 
 use model::format::Format;
@@ -24,6 +24,7 @@ use super::gate::PauseGate;
 use super::links::Links;
 use super::meta_group::FakeMetaGroup;
 use super::record_groups::{FakeRecordGroups, node_of};
+use super::splits::{FakeShards, Splitter};
 use super::{FakeClock, FakeGroup};
 use crate::{KeyRing, MasterKey, Service, ServiceConfig};
 
@@ -115,8 +116,10 @@ impl FakeRegions {
             group: model::meta::records::OF_ALL_REGIONS,
             replicas: REGIONS.map(node_of).to_vec(),
         }]);
+        let groups: HashMap<_, _> = groups.collect();
         let cluster = Cluster {
-            groups: groups.collect(),
+            shards: Arc::new(FakeShards::new(SHARDS, groups.clone())),
+            groups,
             records: FakeRecordGroups::new(Arc::clone(&clock), Arc::clone(&links)),
             meta: FakeMetaGroup::new(Arc::clone(&clock), Arc::clone(&links), format, made),
             nodes: REGIONS
@@ -146,7 +149,7 @@ impl FakeRegions {
         let keys = self.read_master_keys(region);
         let clock: Arc<dyn Clock> = Arc::clone(&self.clock) as _;
         let service = Service::new(config, region, keys, clock);
-        for group in self.cluster.groups.values() {
+        for group in self.cluster.shards.groups() {
             group.restart(node, Arc::downgrade(&service));
         }
         self.cluster
@@ -231,6 +234,21 @@ impl FakeRegions {
     pub fn damage(&self, region: RegionId, change: impl Fn(&mut MemoryState)) {
         for id in placement::all_groups(region, SHARDS) {
             self.cluster.groups[&id].damage(node_of(region), &change);
+        }
+    }
+
+    /// Splits a region's shards.
+    #[must_use]
+    pub fn splitter(&self, region: RegionId) -> Splitter {
+        let handle = Handle {
+            node: node_of(region),
+            region,
+            cluster: Arc::clone(&self.cluster),
+        };
+        Splitter {
+            shards: Arc::clone(&self.cluster.shards),
+            meta: Arc::new(handle),
+            region,
         }
     }
 

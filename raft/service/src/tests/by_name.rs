@@ -421,7 +421,7 @@ async fn the_silent_session_of_a_failed_naming_is_not_taken_for_the_last_one_of_
     let bindings = placement::name_group(TENANT, &github(), region.region(), 3);
     let unrelated = loop {
         let session = create_session(&region, "{}").await;
-        if placement::birth_group(session, 3) != bindings {
+        if placement::ShardTable::new(3).group_of(session, region.region()) != bindings {
             break session;
         }
     };

@@ -13,6 +13,7 @@ mod read;
 mod scope;
 mod search;
 mod sharing;
+mod splits;
 mod stored;
 mod unchanged;
 mod watch;
@@ -28,7 +29,7 @@ use interface::{
     WriteReply, WriteRequest,
 };
 use model::codec::Blob;
-use model::id::{RequestId, SessionId, Slot, TenantId, Version};
+use model::id::{RequestId, SessionId, ShardId, Slot, TenantId, Version};
 use model::tenant::Policy;
 use model::time::Clock;
 
@@ -90,6 +91,20 @@ async fn create_session(region: &FakeRegion, body: &str) -> SessionId {
     let reply = region.write(1, request).await.unwrap();
     assert_eq!(reply.version, Version::FIRST);
     session
+}
+
+/// An id in a slot. Of three shards, the first gives the slots 2731 to 5461 to its child.
+fn id_in_slot(region: &FakeRegion, slot: u16) -> SessionId {
+    SessionId::new(region.region(), Slot::wrapping(slot), secret::random())
+}
+
+async fn create_in_slot(region: &FakeRegion, slot: u16) -> SessionId {
+    let request = write(
+        region,
+        id_in_slot(region, slot),
+        WriteOp::Create(blob("{}")),
+    );
+    region.write(1, request).await.unwrap().session
 }
 
 async fn put(region: &FakeRegion, session: SessionId, body: &str) -> Result<WriteReply, Failure> {

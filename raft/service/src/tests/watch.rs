@@ -104,8 +104,7 @@ async fn a_snapshot_that_replaces_the_state_begins_anew() {
     let session = create_session(&region, "{}").await;
     let mut changes = watched(&region, 1, session, None).await.unwrap();
     puts(&region, session, 2).await;
-    let (_, shards) = (region.region(), 3);
-    let group = placement::birth_group(session, shards);
+    let group = placement::ShardTable::new(3).group_of(session, region.region());
     region.service(1).snapshot_installed(group);
     assert_eq!(next_change(&mut changes).await, Some(("updated", 3, true)));
 }
@@ -169,4 +168,29 @@ async fn a_large_version_that_is_gone_when_it_is_sent_is_skipped_with_a_resync()
     assert_eq!(next_change(&mut changes).await, Some(("updated", 3, true)));
     puts(&region, session, 1).await;
     assert_eq!(next_change(&mut changes).await, Some(("updated", 4, false)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_gets_each_version_across_splits_in_either_half() {
+    for slot in [1, 4000, 5400] {
+        let region = region(2, 2);
+        let (session, splitter) = (create_in_slot(&region, slot).await, region.splitter());
+        let mut changes = watched(&region, 2, session, None).await.unwrap();
+        let mut revision = 1;
+        for parent in [0, 3] {
+            puts(&region, session, 2).await;
+            splitter.split(ShardId(parent)).await;
+            puts(&region, session, 1).await;
+            for _ in 0..3 {
+                revision += 1;
+                assert_eq!(
+                    next_change(&mut changes).await,
+                    Some(("updated", revision, false)),
+                    "slot {slot}"
+                );
+            }
+        }
+        delete(&region, session).await;
+        assert_eq!(next_change(&mut changes).await, Some(("deleted", 8, false)));
+    }
 }

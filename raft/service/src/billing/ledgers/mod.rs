@@ -31,7 +31,9 @@ use crate::node::local_node::LocalNode;
 use crate::regions::states::Regions;
 use crate::routing::deadline::time_left;
 use crate::routing::proposer::Proposer;
+use crate::routing::retry::with_present_tables;
 use crate::routing::router::Router;
+use crate::routing::shards::Shard;
 use queries::{
     InvoiceQuery, KeySeatsQuery, MissedCallsQuery, MonthQuery, OutagesQuery, UnbookedQuery,
 };
@@ -69,7 +71,7 @@ impl Ledgers {
     pub(crate) fn ledger_and_shards(
         &self,
         tenant: TenantId,
-    ) -> Result<(GroupId, Vec<GroupId>), TryError> {
+    ) -> Result<(GroupId, Vec<Shard>), TryError> {
         let links = self.node.links()?;
         let ledger = self.regions.ledger_of(&links, tenant)?;
         Ok((ledger, self.regions.shards_of(&links, tenant)?))
@@ -209,7 +211,7 @@ impl Ledgers {
             return Ok(MissedCalls::default());
         }
         let (ledger, shards) = self.ledger_and_shards(tenant)?;
-        let mut regions: Vec<_> = shards.into_iter().filter_map(GroupId::region).collect();
+        let mut regions: Vec<_> = shards.into_iter().filter_map(Shard::region).collect();
         regions.dedup();
         let of_regions = regions.iter().copied().map(|region| async move {
             let directory = placement::directory_group(region);
@@ -292,14 +294,22 @@ impl Ledgers {
         tenant: TenantId,
         deadline: Instant,
     ) -> Result<GroupId, TryError> {
+        with_present_tables(&self.node, deadline, || self.book_shards(tenant, deadline)).await
+    }
+
+    async fn book_shards(&self, tenant: TenantId, deadline: Instant) -> Result<GroupId, TryError> {
+        let is_asked = |shard: Shard| {
+            let (_, shards) = self.ledger_and_shards(tenant)?;
+            Ok::<_, TryError>(shards.iter().any(|other| other.group == shard.group))
+        };
         let (ledger, shards) = self.ledger_and_shards(tenant)?;
         let booked = shards
             .into_iter()
-            .filter(|shard| !self.is_away(*shard))
+            .filter(|shard| !self.is_away(shard.group))
             .map(|shard| async move {
                 match self.book_shard(shard, tenant, deadline).await {
                     // Its region has been removed meanwhile, and had nothing left to book.
-                    Err(_) if !self.ledger_and_shards(tenant)?.1.contains(&shard) => Ok(()),
+                    Err(_) if !is_asked(shard)? => Ok(()),
                     end => end,
                 }
             });
@@ -309,7 +319,7 @@ impl Ledgers {
 
     async fn book_shard(
         &self,
-        shard: GroupId,
+        shard: Shard,
         tenant: TenantId,
         deadline: Instant,
     ) -> Result<(), TryError> {
@@ -319,7 +329,7 @@ impl Ledgers {
                 .query(shard, UnbookedQuery(tenant), deadline)
                 .await?;
             let last = rows.len() < MAX_BOOKED_ACTIVATIONS;
-            self.book(shard, rows, deadline).await?;
+            self.book(shard.group, rows, deadline).await?;
             if last {
                 return Ok(());
             }

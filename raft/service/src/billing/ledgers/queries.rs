@@ -29,6 +29,7 @@ pub(crate) struct UnbookedQuery(pub(crate) TenantId);
 
 impl GroupQuery for UnbookedQuery {
     const NUMBER: u8 = 0;
+    const SPANS_SLOTS: bool = true;
     type Answer = Vec<Activation>;
     type Part = LocalNode;
 
@@ -105,6 +106,7 @@ pub(crate) struct RightsQuery(pub(crate) TenantId);
 
 impl GroupQuery for RightsQuery {
     const NUMBER: u8 = 27;
+    const SPANS_SLOTS: bool = true;
     type Answer = (Option<ActivationRights>, GrantedRights);
     type Part = LocalNode;
 

@@ -5,7 +5,7 @@
 //! both. Near the cap, the rights that other shards hold are taken back.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::{OptionFuture, try_join_all};
@@ -21,9 +21,10 @@ use tokio::time::{Instant, sleep};
 use crate::billing::ledgers::Ledgers;
 use crate::billing::ledgers::queries::RightsQuery;
 use crate::error::{NotReadyReason, TryError};
+use crate::node::local_node::LocalNode;
 use crate::routing::deadline::time_left;
 use crate::routing::proposer::Proposer;
-use crate::routing::retry::retry_pause;
+use crate::routing::retry::{retry_pause, with_present_tables};
 use crate::routing::router::Router;
 
 /// A shard's need of a right.
@@ -54,6 +55,7 @@ struct Counted {
 
 /// Asks ledgers for rights, and takes them back from shards.
 pub(super) struct Grants {
+    pub(super) node: Arc<LocalNode>,
     pub(super) router: Arc<Router>,
     pub(super) proposer: Arc<Proposer>,
     pub(super) ledgers: Arc<Ledgers>,
@@ -191,10 +193,23 @@ impl Grants {
         month: Month,
         deadline: Instant,
     ) -> Result<Counted, TryError> {
+        with_present_tables(&self.node, deadline, || {
+            self.count_once(tenant, month, deadline)
+        })
+        .await
+    }
+
+    async fn count_once(
+        &self,
+        tenant: TenantId,
+        month: Month,
+        deadline: Instant,
+    ) -> Result<Counted, TryError> {
         let (_, shards) = self.ledgers.ledger_and_shards(tenant)?;
+        let regions: BTreeSet<_> = shards.iter().map(|shard| shard.region()).collect();
         let (away, asked): (Vec<_>, Vec<_>) = shards
             .into_iter()
-            .partition(|shard| self.ledgers.is_away(*shard));
+            .partition(|shard| self.ledgers.is_away(shard.group));
         let queries = try_join_all(
             asked
                 .iter()
@@ -202,6 +217,8 @@ impl Grants {
         );
         let (answers, (granted, settled)) =
             tokio::try_join!(queries, self.ledgers.granted_rights(tenant, deadline))?;
+        let [away, asked] =
+            [away, asked].map(|shards| Vec::from_iter(shards.into_iter().map(|shard| shard.group)));
         let answers: BTreeMap<_, _> = asked.iter().copied().zip(answers).collect();
         if granted.month > month {
             // The ledger grants for the next month already, which the next try asks for.
@@ -225,8 +242,12 @@ impl Grants {
                 counted.away += last.saturating_sub(spent);
                 continue;
             }
-            // A region that the tenant has left has no sessions any more, so it spends no right.
             let Some((own, _)) = answers.get(&shard) else {
+                if regions.contains(&shard.region()) {
+                    // A child has got rights since the shards were listed.
+                    return Err(TryError::OTHER_SHARD);
+                }
+                // A region that the tenant has left has no sessions any more, so it spends no right.
                 counted.spent.insert(shard, last);
                 continue;
             };

@@ -93,6 +93,7 @@ impl SpendingCaps {
         Self {
             node: Arc::clone(node),
             grants: Arc::new(Grants {
+                node: Arc::clone(node),
                 router: Arc::clone(router),
                 proposer: Arc::clone(proposer),
                 ledgers: Arc::clone(ledgers),

@@ -23,13 +23,13 @@ mod first_key;
 pub(crate) mod queries;
 mod rewrap;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use interface::Refused;
-use model::id::{GroupId, NodeId, TenantId};
+use model::id::{NodeId, TenantId};
 use model::meta::{MetaCommand, MetaOutcome, MetaState, NodeRole};
 use model::placement;
 use model::shard::{
@@ -50,6 +50,7 @@ use crate::node::view::View;
 use crate::regions::states::Regions;
 use crate::routing::proposer::Proposer;
 use crate::routing::router::Router;
+use crate::routing::shards::Shard;
 use queries::{HasMasterKey, KeysChanged, TenantKeysQuery};
 use raft_api::shard::ShardGroup;
 use rewrap::SessionKeys;
@@ -308,21 +309,29 @@ impl KeyRotation {
         if self.node.keys.lacks_cluster_key() {
             return Err(TryError::NotReady(NotReadyReason::NoMasterKey));
         }
-        let shards = self.keys_in_shards(tenant).await?.into_iter();
-        // Skip shards where a rotation is in progress.
-        let shards = shards.filter(|(_, keys)| keys.len() == 1);
-        let next = shards.map(|(group, keys)| async move {
-            let number = keys.last().map_or(1, |newest| newest.saturating_add(1));
-            let key = self.node.keys.new_tenant_key(tenant);
-            let step = TenantKeyStep::Next(number, key.map_err(ContentError::from)?);
-            let next = Command::TenantKey(tenant, step);
-            self.proposer
-                .propose_accepted(group, next, Instant::now() + STEP_TIMEOUT)
-                .await
-        });
-        let ended = join_all(next).await.into_iter().find_map(Result::err);
-        self.router.notify_all(&*self.node, &KeysChanged).await;
-        ended.map_or(Ok(()), Err)
+        let mut seen = BTreeSet::new();
+        // A child that is split off meanwhile may have come too early for its parent's next key.
+        loop {
+            let mut shards = self.keys_in_shards(tenant).await?;
+            shards.retain(|(shard, _)| seen.insert(shard.group));
+            if shards.is_empty() {
+                return Ok(());
+            }
+            // Skip shards where a rotation is in progress.
+            let shards = shards.into_iter().filter(|(_, keys)| keys.len() == 1);
+            let next = shards.map(|(shard, keys)| async move {
+                let number = keys.last().map_or(1, |newest| newest.saturating_add(1));
+                let key = self.node.keys.new_tenant_key(tenant);
+                let step = TenantKeyStep::Next(number, key.map_err(ContentError::from)?);
+                let next = Command::TenantKey(tenant, step);
+                self.proposer
+                    .propose_accepted(shard.group, next, Instant::now() + STEP_TIMEOUT)
+                    .await
+            });
+            let ended = join_all(next).await.into_iter().find_map(Result::err);
+            self.router.notify_all(&*self.node, &KeysChanged).await;
+            ended.map_or(Ok(()), Err)?;
+        }
     }
 
     /// See [`model::tenant::service::Tenancy::old_keys`].
@@ -339,18 +348,12 @@ impl KeyRotation {
     }
 
     /// The numbers of a tenant's keys in each of its shards.
-    async fn keys_in_shards(&self, tenant: TenantId) -> Result<Vec<(GroupId, Vec<u32>)>, TryError> {
-        let groups = self.regions.shards_of(&self.node.links()?, tenant)?;
-        let queries = groups.into_iter().map(|group| async move {
-            let until = Instant::now() + STEP_TIMEOUT;
-            Ok((
-                group,
-                self.router
-                    .query(group, TenantKeysQuery(tenant), until)
-                    .await?,
-            ))
-        });
-        join_all(queries).await.into_iter().collect()
+    async fn keys_in_shards(&self, tenant: TenantId) -> Result<Vec<(Shard, Vec<u32>)>, TryError> {
+        let shards = || self.regions.shards_of(&self.node.links()?, tenant);
+        let until = Instant::now() + STEP_TIMEOUT;
+        self.router
+            .query_all(&shards, &TenantKeysQuery(tenant), until)
+            .await
     }
 
     /// See [`crate::Service::use_master_key`].
@@ -439,7 +442,7 @@ impl KeyRotation {
                 return Ok(true);
             }
         }
-        Ok(false)
+        Ok(links.directory.has_split_remains(shards))
     }
 }
 

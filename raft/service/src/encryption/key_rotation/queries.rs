@@ -16,6 +16,7 @@ pub(crate) struct TenantKeysQuery(pub(crate) TenantId);
 impl GroupQuery for TenantKeysQuery {
     const NUMBER: u8 = 13;
     const ANSWER_NUMBER: u8 = 12;
+    const SPANS_SLOTS: bool = true;
     type Answer = Vec<u32>;
     type Part = LocalNode;
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use model::placement::SlotRange;
 
 use crate::backup::sessions::HoldingQuery;
 use crate::billing::ledgers::queries::{
@@ -14,7 +15,7 @@ use crate::billing::ledgers::queries::{
 };
 use crate::encryption::key_rotation::queries::{HasMasterKey, KeysChanged, TenantKeysQuery};
 use crate::error::TryError;
-use crate::events::details::DetailsQuery;
+use crate::events::details::{DeletionDetailsQuery, DetailsQuery};
 use crate::parts::Parts;
 use crate::regions::access_log::LastServed;
 use crate::regions::backfill::LacksCopiesQuery;
@@ -22,7 +23,7 @@ use crate::regions::failover::conflicts::{ConflictingQuery, ConflictsQuery};
 use crate::regions::homes::LocationQuery;
 use crate::regions::leases::continuity::KnowsRegionState;
 use crate::regions::leftovers::LeftoversQuery;
-use crate::regions::moves::LocationAfterMoveQuery;
+use crate::regions::moves::arrival::LocationAfterMoveQuery;
 use crate::regions::phases::ProgressQuery;
 use crate::regions::replication::queries::{FeedProgressQuery, LastChangeQuery, ReplicaCountQuery};
 use crate::regions::residency::ResidencyChanged;
@@ -31,7 +32,6 @@ use crate::routing::deadline::deadline_in;
 use crate::routing::router::query::{GroupQuery, NodeRequest};
 use crate::routing::wire::{Encoded, NotUnderstood};
 use crate::sessions::activity::{ActivityQuery, ActivityRequest, HandOver};
-use crate::sessions::erase::{ErasureQuery, PurgedErasures};
 use crate::sessions::list::journal::JournalQuery;
 use crate::sessions::list::merge::IdsQuery;
 use crate::sessions::list::search::SearchQuery;
@@ -40,6 +40,7 @@ use crate::sessions::names::cleanup::NameErasureQuery;
 use crate::sessions::names::repeats::IdempotencyQuery;
 use crate::sessions::reads::history::HistoryQuery;
 use crate::sessions::reads::revisions::RevisionsQuery;
+use crate::sessions::receipts::{ErasureQuery, PurgedAfterSplits, PurgedErasures};
 use crate::tenancy::analytics::AnalyticsQuery;
 use crate::tenancy::changes::SyncCopies;
 use crate::tenancy::key_follower::{ChangedKeysQuery, KeysByIdQuery};
@@ -63,12 +64,13 @@ impl Parts {
     pub(super) async fn answer_query(
         &self,
         group: &Arc<dyn ShardGroup>,
+        slots: Option<SlotRange>,
         query: &Encoded,
     ) -> Result<Encoded, TryError> {
         macro_rules! answer {
             ($($query:ident: $part:expr,)+) => {
                 match query.number() {
-                    $(Some($query::NUMBER) => self.answer_as::<$query>($part, group, query).boxed(),)+
+                    $(Some($query::NUMBER) => self.answer_as::<$query>($part, group, slots, query).boxed(),)+
                     _ => return Err(NotUnderstood.into()),
                 }
             };
@@ -134,6 +136,7 @@ impl Parts {
             ProgressQuery: node,
             SalvageQuery: node,
             LeftoversQuery: node,
+            DeletionDetailsQuery: node,
         };
         answer.await
     }
@@ -142,13 +145,14 @@ impl Parts {
         &self,
         part: &Q::Part,
         group: &Arc<dyn ShardGroup>,
+        slots: Option<SlotRange>,
         query: &Encoded,
     ) -> Result<Encoded, TryError> {
         let (query, timeout): (Q, Duration) = query.value(Q::NUMBER)?;
         let answer = self
             .core
             .router
-            .query_local(part, group, &query, deadline_in(timeout));
+            .query_local(part, group, slots, &query, deadline_in(timeout));
         Ok(Encoded::new(Q::ANSWER_NUMBER, &answer.await?))
     }
 
@@ -177,6 +181,7 @@ impl Parts {
             AppliedIndex: node,
             ActivityRequest: &self.activity,
             KnowsRegionState: &core.leases,
+            PurgedAfterSplits: node,
         }
     }
 }

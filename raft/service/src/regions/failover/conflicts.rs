@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
-use futures::future::{join_all, try_join_all};
+use futures::future::join_all;
 use futures::stream::{self, StreamExt as _};
 use interface::{ConflictChoice, ConflictSummary, Refused};
 use metrics::gauge;
 use model::codec::Blob;
-use model::id::{GroupId, RegionId, SessionId, SessionKey, TenantId, Version};
+use model::id::{GroupId, RegionId, SessionId, SessionKey, Slot, TenantId, Version};
 use model::limits::MAX_LIST;
 use model::shard::{
     self, Body, Command, Conflict, FailoverStep, Location, Outcome, Record, Rejection,
@@ -151,7 +151,11 @@ impl Conflicts {
                             let delivered = self
                                 .deliver_conflict(&group, &view, home, what.0, what.1, what.2)
                                 .await;
-                            delivered.err().map(|error| (key, error))
+                            // After a split, the child delivers it.
+                            let failed = delivered
+                                .err()
+                                .filter(|error| *error != TryError::OTHER_SHARD);
+                            failed.map(|error| (key, error))
                         })
                         .buffer_unordered(at_a_time)
                         .filter_map(std::future::ready);
@@ -175,7 +179,6 @@ impl Conflicts {
         version: Version,
         conflict: Conflict,
     ) -> Result<(), TryError> {
-        let there = group_in_region(&self.node.links()?, session_key.session, home)?;
         let key = match view.get(&Key::WrappedKey(session_key.tenant, session_key.session))? {
             Some(form) => {
                 let keys = TenantKeys::load(view, session_key.tenant)?;
@@ -194,6 +197,8 @@ impl Conflicts {
         let command = Command::Replicate(ReplicationStep::Failover(Box::new(step)));
         let deadline = Instant::now() + DELIVERY_TIMEOUT;
         loop {
+            // After a split, the missing chunks must go to the child.
+            let there = group_in_region(&self.node.links()?, session_key.session, home)?;
             match self
                 .proposer
                 .propose_to_group(there, &command, deadline)
@@ -303,15 +308,14 @@ impl Conflicts {
         tenant: TenantId,
         deadline: Instant,
     ) -> Result<Vec<(SessionId, u32)>, TryError> {
-        let shards = self
-            .successors
-            .serving_shards(&self.node.links()?, tenant)?;
-        let queries = shards.into_iter();
-        let queries =
-            queries.map(|shard| self.router.query(shard, ConflictingQuery(tenant), deadline));
+        let shards = || self.successors.serving_shards(&self.node.links()?, tenant);
+        let answers = self
+            .router
+            .query_all(&shards, &ConflictingQuery(tenant), deadline)
+            .await?;
         // A conflict that is not delivered yet may be in two regions.
         let mut all = BTreeMap::new();
-        for found in try_join_all(queries).await? {
+        for (_, found) in answers {
             for (session, count) in found {
                 let most = all.entry(session).or_insert(count);
                 *most = count.max(*most);
@@ -385,6 +389,10 @@ impl GroupQuery for ConflictsQuery {
     type Answer = Vec<ConflictSummary>;
     type Part = LocalNode;
 
+    fn slot(&self) -> Option<Slot> {
+        Some(self.0.session.slot())
+    }
+
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         conflict_summaries(&at.view, self.0)
     }
@@ -397,6 +405,7 @@ pub(crate) struct ConflictingQuery(pub(crate) TenantId);
 impl GroupQuery for ConflictingQuery {
     const NUMBER: u8 = 20;
     const ANSWER_NUMBER: u8 = 17;
+    const SPANS_SLOTS: bool = true;
     type Answer = Vec<(SessionId, u32)>;
     type Part = LocalNode;
 

@@ -12,9 +12,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::id::{GroupId, RegionId, ShardId};
+use model::id::GroupId;
 use model::meta::{Loss, RegionCommand};
-use model::placement;
+use model::placement::ShardTable;
 use model::shard::FeedProgress;
 use tokio::time::{Instant, sleep};
 
@@ -22,7 +22,9 @@ use super::Failover;
 use crate::error::TryError;
 use crate::node::background::Job;
 use crate::node::view::View;
+use crate::regions::replication::position::progress_of;
 use crate::routing::deadline::time_left;
+use crate::routing::shards::Shard;
 use raft_api::shard::ShardGroup;
 
 /// Between two checks whether a shard has received what another region took over.
@@ -73,9 +75,7 @@ impl Failover {
         group: &Arc<dyn ShardGroup>,
         own_loss: &Loss,
     ) -> Result<(), TryError> {
-        let GroupId::Shard(own, shard) = group.id() else {
-            return Ok(());
-        };
+        let own = self.node.region;
         let map = self.regions.meta_state();
         // If a successor of this region was lost later, another region has taken over from that one in turn.
         let lost: Vec<_> = map
@@ -84,7 +84,8 @@ impl Failover {
             .filter(|it| it.1.lost.is_some())
             .collect();
         let links = self.node.links()?;
-        let shards = links.directory.region().1;
+        let here = Shard::of_replica(group)?;
+        let slots = here.range(&links)?;
         let others = links.directory.regions().into_iter();
         let others = others.filter(|(region, _)| {
             // A region that was already lost when this one was, and has not returned since, took nothing over.
@@ -92,9 +93,9 @@ impl Failover {
                 && (!own_loss.lost_before.contains(region)
                     || own_loss.returned_since.contains(region))
         });
-        for (region, others) in others {
-            for other in placement::overlapping_shards(shard, shards, others) {
-                let there = GroupId::Shard(region, other);
+        for (region, _) in others {
+            let table = links.table(region)?;
+            for there in Shard::overlapping(&table, region, slots) {
                 let mut upto = 0;
                 for (from, standing) in lost.iter().filter(|it| *it.0 != region) {
                     // A region that was lost at that time does not complete a takeover for this region's loss.
@@ -105,24 +106,30 @@ impl Failover {
                         .last_change_after_takeover(there, **from, loss)
                         .await?;
                 }
-                Self::until_received(group, region, other, |it| it.complete_upto >= upto).await?;
+                Self::until_received(group, here, &table, there, |it| it.complete_upto >= upto)
+                    .await?;
             }
         }
         Ok(())
     }
 
-    /// Waits until a shard has received enough of another shard's feed.
+    /// Waits until the shard `here` has received enough of the feed of a shard of `table`. Fails if either is split.
     pub(crate) async fn until_received(
         group: &Arc<dyn ShardGroup>,
-        region: RegionId,
-        shard: ShardId,
+        here: Shard,
+        table: &ShardTable,
+        there: Shard,
         is_enough: impl Fn(FeedProgress) -> bool + Send,
     ) -> Result<(), TryError> {
         let until = Instant::now() + CATCH_UP_TIMEOUT;
-        while !is_enough(FeedProgress::load(&View::of(group)?, region, shard)?) {
+        loop {
+            let view = View::of(group)?;
+            here.check(&view)?;
+            if is_enough(progress_of(&view, table, there)?) {
+                return Ok(());
+            }
             time_left(until)?;
             sleep(CHECK_INTERVAL).await;
         }
-        Ok(())
     }
 }

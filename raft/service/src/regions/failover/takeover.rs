@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use model::id::{GroupId, RegionId, SessionKey, ShardId, TenantId, Version};
+use model::id::{RegionId, SessionKey, TenantId, Version};
 use model::meta::{LOSS_TIMEOUT, Loss, RegionState};
-use model::placement;
+use model::placement::ShardTable;
 use model::shard::{
     self, Command, FailoverStep, Location, MoveStep, Moved, Record, ReplicationStep,
     SessionTransfer, TakeoverState,
@@ -25,7 +25,8 @@ use crate::node::view::View;
 use crate::regions::backfill::read_page;
 use crate::regions::homes::LocationQuery;
 use crate::regions::states::is_taken_over_after;
-use crate::routing::links::group_in_region;
+use crate::routing::retry::with_present_tables;
+use crate::routing::shards::Shard;
 use raft_api::shard::ShardGroup;
 
 /// How long a region has to say where a session lives.
@@ -136,11 +137,11 @@ impl Failover {
     /// Takes over from a lost region in all shards that this node leads.
     async fn take_over_from(&self, lost_region: &LostRegion<'_>) -> Result<(), TryError> {
         let (led, mut end) = (self.node.led_shards()?, Ok(()));
-        let caught_up = timeout(
-            CATCH_UP_TIMEOUT,
-            self.catch_up_with_others(&led, lost_region),
-        )
-        .await;
+        let until = Instant::now() + CATCH_UP_TIMEOUT;
+        let catch_up = with_present_tables(&self.node, until, || {
+            self.catch_up_with_others(&led, lost_region)
+        });
+        let caught_up = timeout(CATCH_UP_TIMEOUT, catch_up).await;
         if !matches!(caught_up, Ok(Ok(()))) {
             tracing::warn!(
                 "not all regions have reported which sessions had moved to the lost region"
@@ -166,21 +167,21 @@ impl Failover {
         lost_region: &LostRegion<'_>,
     ) -> Result<(), TryError> {
         let links = self.node.links()?;
-        let (own, shards) = links.directory.region();
-        let others = links.directory.regions().into_iter();
-        let others = others.filter(|(region, _)| *region != own && !self.regions.is_lost(*region));
-        let others: Vec<_> = others.collect();
+        let mut others = Vec::new();
+        for (region, _) in links.directory.regions() {
+            if region != self.node.region && !self.regions.is_lost(region) {
+                others.push((region, links.table(region)?));
+            }
+        }
         let mut waits = Vec::new();
         for group in led {
             let taken = TakeoverState::load(&View::of(group)?, lost_region.region)?;
-            if let GroupId::Shard(_, shard) = group.id()
-                && taken.loss < lost_region.standing.losses
-            {
-                for (region, count) in &others {
-                    let same = placement::overlapping_shards(shard, shards, *count);
-                    waits.extend(
-                        same.map(|other| self.catch_up_with(group, lost_region, (*region, other))),
-                    );
+            if taken.loss < lost_region.standing.losses {
+                let here = Shard::of_replica(group)?;
+                for (region, table) in &others {
+                    for there in Shard::overlapping(table, *region, here.range(&links)?) {
+                        waits.push(self.catch_up_with(group, lost_region, here, table, there));
+                    }
                 }
             }
         }
@@ -193,14 +194,15 @@ impl Failover {
         &self,
         group: &Arc<dyn ShardGroup>,
         lost_region: &LostRegion<'_>,
-        from: (RegionId, ShardId),
+        here: Shard,
+        table: &ShardTable,
+        there: Shard,
     ) -> Result<(), TryError> {
-        let there = GroupId::Shard(from.0, from.1);
         let upto = self
             .successors
             .last_change_after_takeover(there, lost_region.region, 0)
             .await?;
-        Self::until_received(group, from.0, from.1, |it| it.received_upto >= upto).await
+        Self::until_received(group, here, table, there, |it| it.received_upto >= upto).await
     }
 
     /// Makes one shard's copies of the lost region's sessions live, and records that the shard's takeover is complete.
@@ -320,11 +322,11 @@ impl Failover {
             };
         }
         let epoch = arrival.moving.epoch;
-        let there = group_in_region(&self.node.links()?, key.session, successor)?;
+        let there = Shard::of_session(&self.node.links()?, key.session, successor)?;
         let query = LocationQuery(key);
         let queried = self
             .router
-            .query(there, query, Instant::now() + QUERY_TIMEOUT)
+            .query(there.group, query, Instant::now() + QUERY_TIMEOUT)
             .await?;
 
         let step = match relative_location(queried, arrival.live.version) {

@@ -10,21 +10,17 @@
 mod in_flight;
 pub(crate) mod parts;
 mod progress;
+mod target;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::{BoxFuture, try_join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use metrics::gauge;
-use model::id::{GroupId, RegionId, SessionKey, ShardId, TenantId};
-use model::limits::TOMBSTONE_TTL;
-use model::placement;
-use model::shard::{
-    Command, FeedBatch, FeedProgress, Outcome, Rejection, ReplicationStep, ShardHead,
-};
+use model::id::{GroupId, RegionId, SessionKey, TenantId};
+use model::shard::{Command, FeedBatch, Outcome, Rejection, ReplicationStep, ShardHead};
 use model::status::ReplicationLag;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -34,8 +30,6 @@ use crate::node::background::{Job, Turn, next_ended};
 use crate::node::local_node::LocalNode;
 use crate::node::view::View;
 use crate::regions::replication::Replication;
-use crate::regions::replication::ack_tracker::AckTracker;
-use crate::regions::replication::queries::FeedProgressQuery;
 use crate::routing::deadline::time_left;
 use crate::routing::proposer::Proposer;
 use crate::routing::retry::retry_pause;
@@ -44,19 +38,19 @@ use in_flight::InFlight;
 use parts::{FeedPart, PartKind, without_session_key};
 use progress::ProgressUpdates;
 use raft_api::shard::ShardGroup;
+use target::StreamTarget;
 
 /// Between two looks for changes while no request waits for them, so that changes share a part.
 const GATHER_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a part is tried, with its chunks.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a region has to report its position.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+/// For this long after a split has ended a stream, streams are started at the shorter interval. Writes wait for them.
+const SPLIT_TIME: Duration = Duration::from_secs(1);
+const SPLIT_INTERVAL: Duration = Duration::from_millis(50);
 /// Most sessions in a part.
 pub(crate) const MAX_PART_SESSIONS: usize = 128;
 /// A part with this many bytes is full.
 pub(crate) const PART_BYTES: usize = 256 * 1024;
-/// A region that was away for longer gets the whole feed again: tombstones are purged after a week.
-const MAX_ABSENCE: Duration = TOMBSTONE_TTL.saturating_sub(Duration::from_hours(24));
 
 /// The shard that sends its changes, and the region that receives them.
 type StreamId = (GroupId, RegionId);
@@ -70,19 +64,6 @@ enum BatchResult {
     All(u64),
     /// The group's leader lacks a master key for the batch, and took nothing.
     LacksMasterKey(FeedBatch),
-}
-
-/// Where a stream goes.
-pub(crate) struct StreamTarget {
-    pub(crate) from: (RegionId, ShardId),
-    pub(crate) to: RegionId,
-    /// The groups there that have the same slots, and the number of shards of that region.
-    pub(crate) groups: Vec<GroupId>,
-    pub(crate) shards: u16,
-    /// The round of the feed. It rises each time the feed is sent from its beginning.
-    pub(crate) round: u32,
-    /// Tracks what the region has.
-    pub(crate) ack_tracker: Arc<AckTracker>,
 }
 
 /// Sends the changes of the shards that this node leads to other regions.
@@ -107,12 +88,19 @@ impl Feed {
     pub(crate) async fn send_changes(&self) {
         let mut open = BTreeSet::new();
         let mut led_ids = BTreeSet::new();
-        let mut streams: FuturesUnordered<Pin<Box<dyn Future<Output = StreamId> + Send + '_>>> =
+        let mut streams: FuturesUnordered<BoxFuture<'_, (StreamId, bool)>> =
             FuturesUnordered::new();
+        let mut last_split = None;
         let mut rounds = Job::SendChanges.rounds(&self.node);
         while let Some(turn) = rounds.next_or(next_ended(&mut streams)).await {
-            if let Turn::Event(ended) = turn {
+            if let Turn::Event((ended, is_split)) = turn {
                 open.remove(&ended);
+                last_split = is_split.then(Instant::now).or(last_split);
+            }
+            if last_split.is_some_and(|at| at.elapsed() < SPLIT_TIME) {
+                rounds.shorten_pause(SPLIT_INTERVAL);
+            }
+            if turn != Turn::Round {
                 continue;
             }
             let led = self.node.led_shards().unwrap_or_default();
@@ -159,65 +147,17 @@ impl Feed {
         Ok(wanted)
     }
 
-    async fn run_stream(&self, group: Arc<dyn ShardGroup>, to: RegionId) -> StreamId {
-        let place = (group.id(), to);
-        if let Err(error) = self.send_stream(&group, to).await {
+    /// Also returns whether a split has ended the stream.
+    async fn run_stream(&self, group: Arc<dyn ShardGroup>, to: RegionId) -> (StreamId, bool) {
+        let (place, end) = ((group.id(), to), self.send_stream(&group, to).await);
+        if let Err(error) = &end {
             tracing::debug!(group = %place.0, region = to.get(), %error, "the stream of changes to a region has ended: it is started again");
         }
-        place
+        (place, end == Err(TryError::OTHER_SHARD))
     }
 
-    /// The groups that receive a shard's stream in a region, and the position in the feed where it continues.
-    async fn stream_target(
-        &self,
-        group: &Arc<dyn ShardGroup>,
-        to: RegionId,
-    ) -> Result<(StreamTarget, u64), TryError> {
-        let unknown = TryError::NotReady(NotReadyReason::Stale);
-        let GroupId::Shard(region, shard) = group.id() else {
-            return Err(unknown);
-        };
-        let links = self.node.links()?;
-        let mut regions = links.directory.regions().into_iter();
-        let (_, shards) = regions.find(|(it, _)| *it == to).ok_or(unknown)?;
-        let own = links.directory.region().1;
-        let same = placement::overlapping_shards(shard, own, shards);
-        let groups: Vec<GroupId> = same.map(|shard| GroupId::Shard(to, shard)).collect();
-        let until = Instant::now() + QUERY_TIMEOUT;
-        let from = (region, shard);
-        let asked = groups.iter();
-        let asked = asked.map(|group| {
-            self.router
-                .query(*group, FeedProgressQuery { region, shard }, until)
-        });
-        let there = try_join_all(asked).await?;
-        let last = there.iter().map(|it| it.round).max().unwrap_or(0);
-        let is_old = |it: &FeedProgress| {
-            it.round == last && it.complete_at.plus(MAX_ABSENCE) < group.log_time()
-        };
-        let is_anew = last > 0 && there.iter().any(is_old);
-        if is_anew {
-            // The new round carries log time. Without a current one, the stream would begin again after each break.
-            let now = group.log_time();
-            group.advance(now, Instant::now() + QUERY_TIMEOUT).await?;
-        }
-        let round = last.max(1) + u32::from(is_anew);
-        let upto = there.iter().map(|it| match it.round == round {
-            true => it.received_upto,
-            false => 0,
-        });
-        let way = StreamTarget {
-            from,
-            to,
-            groups,
-            shards,
-            round,
-            ack_tracker: self.replication.ack_tracker(group.id(), to),
-        };
-        Ok((way, upto.min().unwrap_or(0)))
-    }
-
-    /// Sends a shard's feed to a region, until this node does not lead the shard any more or a part fails.
+    /// Sends a shard's feed to a region, until this node does not lead the shard any more, a part fails, or
+    /// either side is split.
     async fn send_stream(&self, group: &Arc<dyn ShardGroup>, to: RegionId) -> Result<(), TryError> {
         let (way, mut next) = self.stream_target(group, to).await?;
         let sent = Arc::clone(&way.ack_tracker);
@@ -228,6 +168,7 @@ impl Feed {
         let (mut gathers, mut is_whole) = (Instant::now(), false);
         let (mut load, mut expedited) = (InFlight::new(), InFlight::new());
         while group.is_leader() {
+            way.check(&self.node.links()?, &View::of(group)?)?;
             if let Some(part) = self.retry_part(group, &way)? {
                 under_way.push(self.deliver_part(part));
             }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use model::id::{GroupId, RegionId, SessionKey, TenantId, Version};
 use model::limits::MAX_CHUNK_BYTES;
-use model::placement;
 use model::shard::{self, ChangeStamp, FeedBatch, FeedUpdate, Record, ShardHead, TenantKeys};
+use model::state::StateError;
 use model::time::UnixMillis;
 use tokio::time::Instant;
 
@@ -150,7 +150,11 @@ struct FeedRows<'a> {
 /// A session's position in the feed, if the session may be expedited. A pointer to another region may not: a region
 /// that has not received the session yet ignores the pointer.
 fn expedited_position(view: &View, key: SessionKey) -> Result<Option<(u64, SessionKey)>, TryError> {
-    let record = Record::load(view, key.tenant, key.session)?;
+    let record = match Record::load(view, key.tenant, key.session) {
+        // The request has waited since before a split, and must not end the stream of the other half.
+        Err(StateError::OtherShard) => None,
+        record => record?,
+    };
     let record = record.filter(|it| matches!(it, Record::Live(_) | Record::Tombstone(_)));
     let position = record.and_then(|it| it.feed_position());
     Ok(position.map(|position| (position.number, key)))
@@ -290,6 +294,7 @@ impl Feed {
         target: &StreamTarget,
         feed_rows: FeedRows<'_>,
     ) -> Result<FeedPart, TryError> {
+        target.sender.check(&view)?;
         let FeedRows {
             after,
             rows,
@@ -322,7 +327,7 @@ impl Feed {
             };
             bytes += weight_of(&update);
             sessions.push((key, stamp_of(&update), number));
-            let target_group = placement::group_in_region(key.session, target.to, target.shards);
+            let target_group = target.table.group_of(key.session, target.to);
             let batch = batches.entry(target_group).or_default();
             batch.push((key.tenant, key.session, update));
         }

@@ -1,12 +1,15 @@
 //! Decides on a staged session whose move has lost its driver.
 
-use model::id::{GroupId, SessionKey};
+use bincode::{Decode, Encode};
+use model::id::{GroupId, SessionKey, Slot};
 use model::shard::{Command, Location, MoveStep, SessionTransfer};
 use tokio::time::Instant;
 
-use super::{LocationAfterMoveQuery, Moves, STEP_TIMEOUT};
+use super::{Moves, STEP_TIMEOUT};
 use crate::error::TryError;
+use crate::regions::replication::Replication;
 use crate::routing::links::group_in_region;
+use crate::routing::router::query::{GroupQuery, Queried};
 
 impl Moves {
     pub(super) async fn finish_arrival(
@@ -60,5 +63,31 @@ impl Moves {
         self.proposer
             .propose_accepted(here, command, Instant::now() + STEP_TIMEOUT)
             .await
+    }
+}
+
+/// Where a session lives, once the successor region knows that it has left.
+#[derive(Encode, Decode)]
+pub(crate) struct LocationAfterMoveQuery(pub(crate) SessionKey);
+
+impl GroupQuery for LocationAfterMoveQuery {
+    const NUMBER: u8 = 19;
+    const ANSWER_NUMBER: u8 = 8;
+    type Answer = Location;
+    type Part = Replication;
+
+    fn slot(&self) -> Option<Slot> {
+        Some(self.0.session.slot())
+    }
+
+    async fn answer(
+        &self,
+        replication: &Replication,
+        at: Queried<'_>,
+    ) -> Result<Self::Answer, TryError> {
+        replication
+            .until_move_known(at.group, self.0, at.deadline)
+            .await?;
+        Ok(Location::of(&at.view, self.0)?)
     }
 }

@@ -7,7 +7,7 @@
 //! the old home continues by itself. After it, the new home finds out, because it looks every half second
 //! ([`Moves::finish_moves`]).
 
-mod arrival;
+pub(crate) mod arrival;
 mod follow_user;
 mod redirects;
 
@@ -15,14 +15,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bincode::{Decode, Encode};
+use arrival::LocationAfterMoveQuery;
 use interface::{Failure, Refused};
 use model::codec::Blob;
 use model::id::{ChunkId, GroupId, NodeId, SessionKey, Version};
 use model::limits::PREPARE_TIMEOUT;
 use model::placement;
 use model::shard::{
-    self, Command, Live, Location, MoveStep, Outcome, Record, Rejection, SessionTransfer,
+    self, Command, Live, MoveStep, Outcome, PendingMove, Record, Rejection, SessionTransfer,
     TenantKeys,
 };
 use model::state::{Key, StateError, StateRead as _};
@@ -44,7 +44,6 @@ use crate::routing::deadline::time_left;
 use crate::routing::links::group_in_region;
 use crate::routing::proposer::Proposer;
 use crate::routing::retry::retry_after;
-use crate::routing::router::query::{GroupQuery, Queried};
 use crate::routing::router::{Router, Target};
 use crate::routing::wire::payloads::MoveRequest;
 use crate::routing::wire::{Reply, Request};
@@ -219,6 +218,43 @@ impl Moves {
             Outcome::Prepared(moving) => moving,
             outcome => return Err(step_error(&outcome)),
         };
+        let committed = self
+            .stage_and_commit(group, there, relocation, moving, &mut sent, deadline)
+            .await;
+        if committed == Err(TryError::OTHER_SHARD) {
+            // The child has the prepared session, and would refuse its writes until the preparation is over.
+            let abort = relocation.command(MoveStep::Abort(moving.epoch));
+            drop(
+                self.proposer
+                    .propose_to_group(group.id(), &abort, deadline)
+                    .await,
+            );
+        }
+        let revision = committed?;
+        drop(write_lock);
+        self.documents.cache.remove(&relocation.session_key());
+        self.homes
+            .home_cache
+            .learn(relocation.session, relocation.to, moving.epoch);
+        if let Err(error) = self
+            .activate_in_new_home(group, relocation, there, moving.epoch, deadline)
+            .await
+        {
+            tracing::info!(%error, "a session has moved, and its new home will activate it a little later");
+        }
+        Ok(Version::new(moving.epoch, revision))
+    }
+
+    /// Stages a prepared session in its new home, and decides the move. Returns the session's revision.
+    async fn stage_and_commit(
+        &self,
+        group: &Arc<dyn ShardGroup>,
+        there: GroupId,
+        relocation: MoveRequest,
+        moving: PendingMove,
+        sent: &mut BTreeSet<ChunkId>,
+        deadline: Instant,
+    ) -> Result<u64, TryError> {
         let arrival = shard::prepared_transfer(&View::of(group)?, relocation.session_key())?
             .filter(|it| it.moving == moving)
             .ok_or(TryError::NotReady(NotReadyReason::Moving))?;
@@ -233,7 +269,7 @@ impl Moves {
             ..arrival
         };
         let until = deadline.min(Instant::now() + PREPARE_TIMEOUT);
-        let staged = self.send(group, there, relocation, arrival, &mut sent, until);
+        let staged = self.send(group, there, relocation, arrival, sent, until);
         if let Err(error) = staged.await {
             // The session would also continue by itself, a little later.
             let abort = relocation.command(MoveStep::Abort(moving.epoch));
@@ -246,18 +282,7 @@ impl Moves {
             Ok(outcome) => return Err(step_error(&outcome)),
             Err(error) => return Err(error.into()),
         }
-        drop(write_lock);
-        self.documents.cache.remove(&relocation.session_key());
-        self.homes
-            .home_cache
-            .learn(relocation.session, relocation.to, moving.epoch);
-        if let Err(error) = self
-            .activate_in_new_home(group, relocation, there, moving.epoch, deadline)
-            .await
-        {
-            tracing::info!(%error, "a session has moved, and its new home will activate it a little later");
-        }
-        Ok(Version::new(moving.epoch, revision))
+        Ok(revision)
     }
 
     /// Refuses a region that the tenant may not use, or that is lost. The successor of a lost region would not learn of
@@ -282,9 +307,20 @@ impl Moves {
         deadline: Instant,
     ) -> Result<(), TryError> {
         // This also checks that this region still has its lease. Without it, the successor may have decided otherwise.
-        self.replication
-            .until_move_known(group, relocation.session_key(), deadline)
-            .await?;
+        let key = relocation.session_key();
+        match self
+            .replication
+            .until_move_known(group, key, deadline)
+            .await
+        {
+            Err(TryError::OTHER_SHARD) => {
+                let query = LocationAfterMoveQuery(key);
+                self.router
+                    .query_with(&*self.replication, group.id(), query, deadline)
+                    .await?;
+            }
+            known => known?,
+        }
         let activate = relocation.command(MoveStep::Activate(epoch));
         self.proposer
             .propose_accepted(there, activate, deadline)
@@ -441,27 +477,5 @@ fn step_error(outcome: &Outcome) -> TryError {
         Outcome::Rejected(Rejection::Moved(away)) => TryError::Moved(away.home, away.epoch),
         Outcome::Rejected(Rejection::TooManyUnreferencedChunks) => too_many_requests(),
         _ => TryError::NotReady(NotReadyReason::Moving),
-    }
-}
-
-/// Where a session lives, once the successor region knows that it has left.
-#[derive(Encode, Decode)]
-pub(crate) struct LocationAfterMoveQuery(pub(crate) SessionKey);
-
-impl GroupQuery for LocationAfterMoveQuery {
-    const NUMBER: u8 = 19;
-    const ANSWER_NUMBER: u8 = 8;
-    type Answer = Location;
-    type Part = Replication;
-
-    async fn answer(
-        &self,
-        replication: &Replication,
-        at: Queried<'_>,
-    ) -> Result<Self::Answer, TryError> {
-        replication
-            .until_move_known(at.group, self.0, at.deadline)
-            .await?;
-        Ok(Location::of(&at.view, self.0)?)
     }
 }

@@ -374,8 +374,11 @@ impl Replication {
                     sent.wake.notify_one();
                     match timeout_at(until.min(deadline), waits).await {
                         Ok(Ok(())) => return Ok(true),
-                        // The stream has begun again.
-                        Ok(Err(_)) => continue,
+                        // The stream has begun again, or has passed the number. A split may have taken the session.
+                        Ok(Err(_)) => {
+                            feed_position(group, key)?;
+                            continue;
+                        }
                         Err(_) => {}
                     }
                     if Instant::now() >= deadline {

@@ -17,6 +17,7 @@ use model::codec::Blob;
 use model::id::{GroupId, SessionId, SessionKey, TenantId, Version};
 use model::lru::Lru;
 use model::shard::{ChangeStamp, FeedPosition, Live, Record, RememberedRequests};
+use model::state::StateError;
 use model::tenant::replication::{ReplicationMode, SilentSuccessor};
 use parking_lot::Mutex;
 
@@ -197,7 +198,10 @@ impl Replication {
         let view = View::of(group)?;
         for (session, note) in notes {
             let key = SessionKey::new(tenant, session);
-            let record = Record::load(&view, tenant, session)?;
+            let record = match Record::load(&view, tenant, session) {
+                Err(StateError::OtherShard) => continue,
+                record => record?,
+            };
             let position = record.as_ref().and_then(Record::feed_position);
             match stamp_of(record.as_ref()).filter(|newest| Some(*newest) > note.stamp()) {
                 // The successor has the newest version by now. This list shows it, so no later list may show an older

@@ -123,6 +123,14 @@ impl Replication {
         std::mem::take(&mut *self.degraded.lock())
     }
 
+    /// Has the streams of a shard notice at once whether it was split.
+    pub(crate) fn wake_streams(&self, shard: GroupId) {
+        let trackers = self.ack_trackers.lock();
+        for (_, sent) in trackers.iter().filter(|((group, _), _)| *group == shard) {
+            sent.wake.notify_one();
+        }
+    }
+
     /// Ends all waiting for shards that this node does not lead any more.
     pub(crate) fn end_unled(&self, led: &[Arc<dyn ShardGroup>]) {
         for ((group, _), sent) in self.ack_trackers.lock().iter() {

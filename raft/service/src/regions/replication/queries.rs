@@ -19,6 +19,7 @@ pub(crate) struct FeedProgressQuery {
 impl GroupQuery for FeedProgressQuery {
     const NUMBER: u8 = 14;
     const ANSWER_NUMBER: u8 = 13;
+    const SPANS_SLOTS: bool = true;
     type Answer = FeedProgress;
     type Part = LocalNode;
 
@@ -34,6 +35,7 @@ pub(crate) struct LastChangeQuery;
 impl GroupQuery for LastChangeQuery {
     const NUMBER: u8 = 15;
     const ANSWER_NUMBER: u8 = 14;
+    const SPANS_SLOTS: bool = true;
     type Answer = u64;
     type Part = Leases;
 
@@ -53,6 +55,7 @@ pub(crate) struct ReplicaCountQuery(pub(crate) TenantId);
 impl GroupQuery for ReplicaCountQuery {
     const NUMBER: u8 = 17;
     const ANSWER_NUMBER: u8 = 14;
+    const SPANS_SLOTS: bool = true;
     type Answer = u64;
     type Part = LocalNode;
 

@@ -77,6 +77,7 @@ pub(crate) const fn is_idempotent(command: &Command) -> bool {
         | Command::Delete { .. }
         | Command::StoreActivity(_)
         | Command::ExpandDelta(_)
+        | Command::Split(_)
         | Command::Sweep => false,
     }
 }
@@ -108,6 +109,7 @@ impl Proposer {
     }
 
     /// Has the group's leader carry out a command. Retries until there is an outcome or the deadline passes.
+    /// A command for one slot follows it through a split. A batch of copies fails instead: its sender must divide it.
     pub(crate) async fn propose_to_group(
         &self,
         mut group: GroupId,
@@ -130,10 +132,16 @@ impl Proposer {
             // A missing master key only comes when an operator adds it to the file, so retries do not help.
             let lacks_key = error == TryError::NotReady(NotReadyReason::NoMasterKey)
                 && !keys_brought(command).is_empty();
-            if lacks_key {
+            let is_split = error == TryError::OTHER_SHARD;
+            if lacks_key
+                || is_split && matches!(command, Command::Replicate(ReplicationStep::ApplyBatch(_)))
+            {
                 return Err(error);
             }
             retry_after(&self.node, error, deadline).await?;
+            if is_split && let Some(slot) = shard::split::slot_of_command(command) {
+                group = self.node.links()?.present_group(group, slot)?;
+            }
         }
     }
 

@@ -99,8 +99,12 @@ impl Router {
         if let Some(likely) = likely.filter(|node| others.contains(node)) {
             return Ok(likely);
         }
-        random::with_rng(|chance| others.choose(chance).copied())
-            .ok_or(TryError::NotReady(NotReadyReason::NoQuorum))
+        match random::with_rng(|chance| others.choose(chance).copied()) {
+            Some(node) => Ok(node),
+            // The only replica of a child opens a moment after the table has it.
+            None if links.is_child(group) => Err(TryError::OTHER_SHARD),
+            None => Err(TryError::NotReady(NotReadyReason::NoQuorum)),
+        }
     }
 
     /// Remembers the leader of a group, or that it is unknown.
@@ -181,13 +185,13 @@ impl Router {
                     self.learn_leader(group, leader);
                     avoid.clear();
                 }
-                avoid.push(node);
+                avoid.extend((error != TryError::OTHER_SHARD).then_some(node));
                 Err(error)
             }
         }
     }
 
-    /// Asks nodes that have a replica, one after another, until the deadline.
+    /// Asks nodes that have a replica, one after another, until the deadline or [`TryError::OTHER_SHARD`].
     pub(crate) async fn ask_replicas(
         &self,
         links: &Links,
@@ -211,7 +215,11 @@ impl Router {
                     }
                     return Ok(reply);
                 }
-                Err(RemoteCallError::Failed(error)) if !error.may_retry() => return Err(error),
+                Err(RemoteCallError::Failed(error))
+                    if !error.may_retry() || error == TryError::OTHER_SHARD =>
+                {
+                    return Err(error);
+                }
                 Err(error) => error.into_read_error(),
             };
             if let TryError::NotLeader(leader) = error {

@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
-use futures::future::join_all;
-use model::id::{GroupId, NodeId, TenantId};
+use futures::future::{join_all, try_join_all};
+use model::id::{GroupId, NodeId, Slot, TenantId};
+use model::placement::SlotRange;
 use model::tenant::service::Propagation;
 use tokio::time::Instant;
 
@@ -21,7 +22,8 @@ use crate::node::custody::check_custody;
 use crate::node::local_node::LocalNode;
 use crate::node::view::View;
 use crate::routing::deadline::time_left;
-use crate::routing::retry::retry_after;
+use crate::routing::retry::{pause_before_retry, retry_after, with_present_tables};
+use crate::routing::shards::{Shard, check_slot};
 use crate::routing::wire::encoded::Encoded;
 use crate::routing::wire::{NotUnderstood, Reply, Request};
 use raft_api::shard::ShardGroup;
@@ -39,6 +41,8 @@ pub(crate) trait GroupQuery: Encode + Decode<()> + Send + Sync {
     const ANSWER_NUMBER: u8 = Self::NUMBER;
     /// `false` for a query of a group that has lost its majority: the replica answers with what it has.
     const NEEDS_LEADER: bool = true;
+    /// Whether the answer is about all sessions of a shard. Only a replica with the slots of the asked [`Shard`] gives it.
+    const SPANS_SLOTS: bool = false;
     /// What the replica answers.
     type Answer: Encode + Decode<()> + Send;
     /// The part of the service that the answer needs.
@@ -46,6 +50,11 @@ pub(crate) trait GroupQuery: Encode + Decode<()> + Send + Sync {
 
     /// The tenant whose own records it reads. Such a query follows them to their present group.
     fn records_of(&self) -> Option<TenantId> {
+        None
+    }
+
+    /// The one slot that it is about. Such a query follows the slot to its present shard.
+    fn slot(&self) -> Option<Slot> {
         None
     }
 
@@ -60,6 +69,8 @@ pub(crate) trait GroupQuery: Encode + Decode<()> + Send + Sync {
 /// The replica that answers a query.
 pub(crate) struct Queried<'a> {
     pub(crate) group: &'a Arc<dyn ShardGroup>,
+    /// The slots that the asking node expects. A query that spans slots must check each later view against them.
+    pub(crate) shard: Shard,
     /// Has every write that was acknowledged before the query.
     pub(crate) view: View,
     pub(crate) deadline: Instant,
@@ -80,28 +91,90 @@ impl Router {
     /// Queries the state of a group: on the local replica if there is one, else on another node.
     pub(crate) async fn query<Q: GroupQuery<Part = LocalNode>>(
         &self,
-        group: GroupId,
+        shard: impl Into<Shard>,
         query: Q,
         deadline: Instant,
     ) -> Result<Q::Answer, TryError> {
-        self.query_with(&*self.node, group, query, deadline).await
+        self.follow(&*self.node, shard.into(), &query, deadline)
+            .await
     }
 
     /// The same for a query whose answer needs another part of the service.
     pub(crate) async fn query_with<Q: GroupQuery>(
         &self,
         part: &Q::Part,
-        mut group: GroupId,
+        shard: impl Into<Shard>,
         query: Q,
         deadline: Instant,
     ) -> Result<Q::Answer, TryError> {
+        self.follow(part, shard.into(), &query, deadline).await
+    }
+
+    /// The answers of several shards. After a split, it gets the `shards` anew and begins again.
+    pub(crate) async fn query_all<Q: GroupQuery<Part = LocalNode>>(
+        &self,
+        shards: &(dyn Fn() -> Result<Vec<Shard>, TryError> + Sync),
+        query: &Q,
+        deadline: Instant,
+    ) -> Result<Vec<(Shard, Q::Answer)>, TryError> {
+        let ask = |shard| async move {
+            Ok((
+                shard,
+                self.follow(&*self.node, shard, query, deadline).await?,
+            ))
+        };
+        with_present_tables(&self.node, deadline, || async {
+            try_join_all(shards()?.into_iter().map(ask)).await
+        })
+        .await
+    }
+
+    /// The same for callers that do without silent shards. A result is [`TryError::OTHER_SHARD`] only at the deadline.
+    pub(crate) async fn query_each<Q: GroupQuery<Part = LocalNode>>(
+        &self,
+        shards: &(dyn Fn() -> Result<Vec<Shard>, TryError> + Sync),
+        query: &Q,
+        deadline: Instant,
+    ) -> Result<Vec<(Shard, Result<Q::Answer, TryError>)>, TryError> {
+        let ask = |shard| async move {
+            (
+                shard,
+                self.follow(&*self.node, shard, query, deadline).await,
+            )
+        };
         loop {
-            match self.query_group(part, group, &query, deadline).await {
-                Err(TryError::RecordsMoved(to)) => group = to,
-                Err(error @ TryError::NotReady(_)) if group.is_records() => {
+            let answers = join_all(shards()?.into_iter().map(ask)).await;
+            let is_outdated = answers
+                .iter()
+                .any(|(_, answer)| matches!(answer, Err(TryError::OTHER_SHARD)));
+            if !is_outdated || !pause_before_retry(&self.node, deadline).await {
+                return Ok(answers);
+            }
+        }
+    }
+
+    /// Queries a group, or the one to which the query's records or slot have gone.
+    async fn follow<Q: GroupQuery>(
+        &self,
+        part: &Q::Part,
+        mut shard: Shard,
+        query: &Q,
+        deadline: Instant,
+    ) -> Result<Q::Answer, TryError> {
+        loop {
+            match (
+                self.query_group(part, shard, query, deadline).await,
+                query.slot(),
+            ) {
+                (Err(TryError::RecordsMoved(to)), _) => shard = to.into(),
+                (Err(TryError::OTHER_SHARD), Some(slot)) => {
+                    retry_after(&self.node, TryError::OTHER_SHARD, deadline).await?;
+                    shard = self.node.links()?.present_group(shard.group, slot)?.into();
+                }
+                (Err(error @ TryError::NotReady(_)), _) if shard.group.is_records() => {
                     retry_after(&self.node, error, deadline).await?;
                 }
-                end => return end,
+                (end, _) => return end,
             }
         }
     }
@@ -109,22 +182,28 @@ impl Router {
     async fn query_group<Q: GroupQuery>(
         &self,
         part: &Q::Part,
-        group: GroupId,
+        Shard { group, slots }: Shard,
         query: &Q,
         deadline: Instant,
     ) -> Result<Q::Answer, TryError> {
         let links = self.node.links()?;
         if let Some(local) = links.directory.local_replica(group) {
-            match self.query_local(part, &local, query, deadline).await {
+            match self.query_local(part, &local, slots, query, deadline).await {
                 // No other replica knows more.
-                Err(error @ TryError::NotReady(NotReadyReason::RecordsMoving)) => {
+                Err(
+                    error @ TryError::NotReady(
+                        NotReadyReason::RecordsMoving | NotReadyReason::OtherShard,
+                    ),
+                ) => {
                     return Err(error);
                 }
                 Err(error) if error.may_retry() || error == TryError::Damaged => {}
                 end => return end,
             }
         }
-        let asked = |timeout: Duration| Request::Query(Encoded::new(Q::NUMBER, &(&query, timeout)));
+        let asked = |timeout: Duration| {
+            Request::Query(Encoded::new(Q::NUMBER, &(&query, timeout))).in_slots(slots)
+        };
         match self.ask_replicas(&links, group, asked, deadline).await? {
             Reply::Queried(answer) => Ok(answer.value(Q::ANSWER_NUMBER)?),
             _ => Err(NotUnderstood.into()),
@@ -146,7 +225,7 @@ impl Router {
                 .local_replica(group)
                 .ok_or(TryError::NotLeader(None))?;
             return self
-                .query_local(&*self.node, &local, &query, deadline)
+                .query_local(&*self.node, &local, None, &query, deadline)
                 .await;
         }
         let request = Request::Query(Encoded::new(Q::NUMBER, &(&query, time_left(deadline)?)));
@@ -162,6 +241,7 @@ impl Router {
         &self,
         part: &Q::Part,
         group: &Arc<dyn ShardGroup>,
+        slots: Option<SlotRange>,
         query: &Q,
         deadline: Instant,
     ) -> Result<Q::Answer, TryError> {
@@ -173,8 +253,19 @@ impl Router {
         if let Some(tenant) = query.records_of() {
             check_custody(&view, tenant)?;
         }
+        let shard = Shard {
+            group: group.id(),
+            slots,
+        };
+        if Q::SPANS_SLOTS {
+            shard.check(&view)?;
+        }
+        if let Some(slot) = query.slot() {
+            check_slot(&view, slot)?;
+        }
         let at = Queried {
             group,
+            shard,
             view,
             deadline,
         };

@@ -22,6 +22,7 @@ use interface::{
 use model::codec::{self, Blob};
 use model::id::{SessionId, SessionKey, TenantId, Version};
 use model::limits::MAX_DOCUMENT_BYTES;
+use model::placement::SlotRange;
 use model::shard::{Command, FormerSession, NameBinding, Outcome};
 use model::tagged::Added;
 use model::time::UnixMillis;
@@ -71,6 +72,8 @@ pub(crate) enum Request {
     ReadCopy(ReadRequest, bool),
     /// Wait for a session's lock or health. The node must lead the group. Since format 15.
     Await(SessionKey, Awaited, Duration),
+    /// Answer another request about all sessions of the shard, if it has exactly these slots. Since format 15.
+    InSlots(SlotRange, Encoded),
 }
 
 /// The answer to a [`Request`].
@@ -187,6 +190,22 @@ const fn body_of(op: &mut WriteOp) -> Option<&mut Blob> {
 }
 
 impl Request {
+    /// The request with the slots that it expects. Without them, it is for a shard that had no part in a split.
+    pub(crate) fn in_slots(self, slots: Option<SlotRange>) -> Self {
+        match slots {
+            Some(slots) => Self::InSlots(slots, Encoded::new(0, &self)),
+            None => self,
+        }
+    }
+
+    /// The reverse of [`Self::in_slots`].
+    pub(crate) fn take_slots(self) -> Result<(Self, Option<SlotRange>), NotUnderstood> {
+        match self {
+            Self::InSlots(slots, request) => Ok((request.value(0)?, Some(slots))),
+            request => Ok((request, None)),
+        }
+    }
+
     /// About how many bytes are copied to encode it.
     pub(crate) fn weight(&self) -> usize {
         match self {
@@ -202,6 +221,7 @@ impl Request {
             | Self::ListArrived(_)
             | Self::Binding(..)
             | Self::Await(..)
+            | Self::InSlots(..)
             | Self::AwaitReplicated(..) => 0,
         }
     }

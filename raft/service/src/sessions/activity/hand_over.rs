@@ -200,7 +200,16 @@ impl Activity {
 
     /// Has the counts stored that a process has handed over before it crashed. Each gets one try.
     async fn store_orphans(&self) {
-        let orphans = self.leader.received.lock().take_orphans();
+        let Ok(links) = self.node.links() else { return };
+        let mut orphans = BTreeMap::<GroupId, Vec<Report>>::new();
+        for (group, reports) in self.leader.received.lock().take_orphans() {
+            for report in reports {
+                let group = links
+                    .present_group(group, report.key.session.slot())
+                    .unwrap_or(group);
+                orphans.entry(group).or_default().push(report);
+            }
+        }
         for (group, mut reports) in orphans {
             reports.sort_by_key(|report| report.reporter);
             while !reports.is_empty() {

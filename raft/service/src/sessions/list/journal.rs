@@ -114,6 +114,7 @@ pub(crate) struct JournalPage {
 
 impl GroupQuery for JournalQuery {
     const NUMBER: u8 = 72;
+    const SPANS_SLOTS: bool = true;
     type Answer = JournalPage;
     type Part = Lists;
 
@@ -128,7 +129,12 @@ impl GroupQuery for JournalQuery {
         let scanned = match sessions.filter(|sessions| !sessions.is_empty()) {
             Some(sessions) => {
                 lists
-                    .scan_here(at.group, request.clone(), Selection::Changed(sessions))
+                    .scan_here(
+                        at.group,
+                        at.shard,
+                        request.clone(),
+                        Selection::Changed(sessions),
+                    )
                     .await?
             }
             None => Scanned::default(),
@@ -154,21 +160,22 @@ impl Lists {
             .successors
             .serving_shards(&self.node.links()?, filter.tenant)?;
         let deadline = deadline_in(filter.timeout);
-        let pages = groups.iter().map(|group| {
+        let pages = groups.iter().map(|shard| {
             let part = PartRequest {
                 limit: filter.limit,
                 scan: MAX_CHANGES,
                 ..part_of(filter, None, filter.timeout)
             };
-            let query = JournalQuery(part, positions.get(group).copied());
-            self.router.query_with(self, *group, query, deadline)
+            let query = JournalQuery(part, positions.get(&shard.group).copied());
+            self.router.query_with(self, *shard, query, deadline)
         });
         let pages = join_all(pages).await;
         let mut changed = ChangedSessions::default();
-        for (group, page) in groups.into_iter().zip(pages) {
-            // A shard that does not answer keeps its position, and does not hold up the others.
+        for (shard, page) in groups.into_iter().zip(pages) {
+            // A shard that does not answer keeps its position, and does not hold up the others. After a split,
+            // neither half has that position, so the caller lists again.
             let Ok(page) = page else { continue };
-            positions.insert(group, page.end);
+            positions.insert(shard.group, page.end);
             changed.sessions.extend(page.rows.into_iter().map(listed));
             changed.removed.extend(page.removed);
             changed.resync |= page.resync;

@@ -1,4 +1,4 @@
-//! Merges the shards' parts to a page over several regions, in order of the sessions' ids.
+//! Merges the shards' parts to a page over several regions, or of a region with splits, in order of the sessions' ids.
 //!
 //! Sessions move between regions while a client lists them page by page. An id never changes, so a session that exists
 //! throughout is on the page to which its id belongs, wherever it lives.
@@ -22,6 +22,7 @@ use crate::node::local_node::LocalNode;
 use crate::routing::deadline::time_left;
 use crate::routing::links::{Links, group_in_region};
 use crate::routing::router::query::{GroupQuery, LARGE_QUERY, Queried};
+use crate::routing::shards::Shard;
 use crate::routing::wire::payloads::{PartRequest, Row};
 
 /// Rows that a shard is asked for first, if another shard has most of the next sessions.
@@ -31,7 +32,7 @@ const FIRST_RECORDS: usize = 128;
 
 /// A shard's sessions, in order, as far as they were read.
 struct Source {
-    group: GroupId,
+    shard: Shard,
     counted: Counted,
     /// All sessions up to this one were read.
     read_to: Option<SessionId>,
@@ -68,16 +69,24 @@ impl<'a> Merge<'a> {
         lists: &'a Lists,
         links: &'a Links,
         request: &'a ListRequest,
-        counted: Vec<(GroupId, Counted)>,
+        counted: Vec<(Shard, Counted)>,
         after: Option<SessionId>,
         deadline: Instant,
     ) -> Self {
-        let source = |(group, counted): (GroupId, Counted)| Source {
-            group,
+        // In one region, the shards follow each other, so the first row of a later one is enough.
+        let region = |(shard, _): &(Shard, Counted)| shard.region();
+        let is_one_region = counted.first().map(region) == counted.last().map(region);
+        let has_splits = counted.iter().any(|(shard, _)| shard.slots.is_some());
+        let source = |(shard, counted): (Shard, Counted)| Source {
+            shard,
             counted,
             read_to: after,
             rows: VecDeque::new(),
-            batch: FIRST_ROWS,
+            batch: if is_one_region && has_splits {
+                1
+            } else {
+                FIRST_ROWS
+            },
             records: FIRST_RECORDS,
             // A session that comes there later has moved, and is found as such.
             is_over: counted.live == 0,
@@ -143,7 +152,7 @@ impl<'a> Merge<'a> {
             if !source.may_precede(first) {
                 continue;
             }
-            if Some(source.group) == most {
+            if Some(source.shard.group) == most {
                 (source.batch, source.records) = (wanted, self.scan);
             }
             let part = PartRequest {
@@ -159,7 +168,7 @@ impl<'a> Merge<'a> {
             let source = &self.sources[*at];
             self.lists.part(
                 self.links,
-                source.group,
+                source.shard,
                 source.counted,
                 part.clone(),
                 self.deadline,
@@ -180,7 +189,7 @@ impl<'a> Merge<'a> {
     fn birth_group(&self, after: Option<SessionId>) -> Option<GroupId> {
         match after {
             Some(after) => group_in_region(self.links, after, after.birth_region()).ok(),
-            None => self.sources.first().map(|source| source.group),
+            None => self.sources.first().map(|source| source.shard.group),
         }
     }
 
@@ -202,7 +211,7 @@ impl Lists {
         &self,
         links: &Links,
         request: &ListRequest,
-        counted: Vec<(GroupId, Counted)>,
+        counted: Vec<(Shard, Counted)>,
         deadline: Instant,
     ) -> Result<ListReply, TryError> {
         let is_filtered = request.is_filtered();
@@ -214,7 +223,7 @@ impl Lists {
         if request.limit == 0 {
             return Ok(page);
         }
-        let groups: Vec<GroupId> = counted.iter().map(|(group, _)| *group).collect();
+        let groups: Vec<Shard> = counted.iter().map(|(shard, _)| *shard).collect();
         let (mut after, mut skip) = (request.after.map(|after| after.session), request.offset);
         let live = usize::try_from(total).unwrap_or(usize::MAX);
         if !is_filtered && skip >= live.saturating_add(MAX_LIST) {
@@ -231,9 +240,10 @@ impl Lists {
         let most = request.limit.min(MAX_LIST).saturating_add(skip);
         let merge = Merge::new(self, links, request, counted, after, deadline);
         let mut draft = merge.read(after, most).await?;
-        let of = (request, groups.as_slice());
-        self.add_moved(links, of.0, of.1, &mut draft, deadline)
-            .await?;
+        if links.directory.has_other_regions() {
+            self.add_moved(links, request, &groups, &mut draft, deadline)
+                .await?;
+        }
         let mut rows: Vec<Row> = draft.rows.into_values().collect();
         if rows.len() > most {
             rows.truncate(most);
@@ -256,7 +266,7 @@ impl Lists {
     /// Skips `count` sessions after one, and returns the last of them. `None` if no session follows.
     async fn skip(
         &self,
-        groups: &[GroupId],
+        groups: &[Shard],
         request: &ListRequest,
         mut after: Option<SessionId>,
         mut count: usize,
@@ -292,7 +302,7 @@ impl Lists {
     /// if it has no more.
     async fn ids_after(
         &self,
-        groups: &[GroupId],
+        groups: &[Shard],
         request: &ListRequest,
         after: Option<SessionId>,
         count: usize,
@@ -323,6 +333,7 @@ pub(crate) struct IdsQuery {
 impl GroupQuery for IdsQuery {
     const NUMBER: u8 = 24;
     const ANSWER_NUMBER: u8 = 21;
+    const SPANS_SLOTS: bool = true;
     type Answer = (Vec<SessionId>, Option<SessionId>);
     type Part = LocalNode;
 

@@ -1,8 +1,8 @@
 //! Lists a page of a tenant's sessions.
 //!
 //! First, every shard is brought up to date and counted, all at the same time. In one region, the shards are then read
-//! in order until the page is full ([`Lists::page`]). Over several regions, their parts are merged in order of the
-//! sessions' ids (`merge.rs`), because sessions move between regions while they are listed (`moved.rs`).
+//! in order until the page is full ([`Lists::page`]). Over several regions, and after a split, their parts are merged in
+//! order of the sessions' ids (`merge.rs`). So a cursor holds while sessions move (`moved.rs`) or shards split.
 //!
 //! The records that are read and the bytes of one shard's part are limited. At a limit, the page ends early and names
 //! the session after which to continue.
@@ -44,7 +44,9 @@ use crate::regions::states::Regions;
 use crate::regions::successors::Successors;
 use crate::routing::deadline::{deadline_in, time_left};
 use crate::routing::links::{Links, group_in_region};
+use crate::routing::retry::with_present_tables;
 use crate::routing::router::Router;
+use crate::routing::shards::Shard;
 use crate::routing::wire::payloads::{Part, PartRequest, Row};
 use crate::routing::wire::{Reply, Request};
 use raft_api::shard::ShardGroup;
@@ -75,8 +77,8 @@ struct Counted {
 }
 
 /// Whether these groups, which are sorted, belong to several regions.
-fn has_several_regions(groups: &[GroupId]) -> bool {
-    let region = |group: &GroupId| group.region();
+fn has_several_regions(groups: &[Shard]) -> bool {
+    let region = |shard: &Shard| shard.region();
     groups.first().and_then(region) != groups.last().and_then(region)
 }
 
@@ -122,7 +124,8 @@ impl Lists {
     ) -> Result<ListReply, Failure> {
         let begun = Instant::now();
         let deadline = deadline_in(request.timeout);
-        let page = pin!(self.page(request, deadline, permit));
+        let page = pin!(with_present_tables(&self.node, deadline, || self
+            .page(request, deadline, permit)));
         let page = release_when_slow(&self.node, permit, page).await;
         self.node.metrics.list_seconds.record(begun.elapsed());
         page.map_err(|error| error.into_failure(false))
@@ -139,17 +142,21 @@ impl Lists {
             self.node.needs_format(Format::SHARING)?;
         }
         let all = self.regions.shards_of(&links, request.tenant)?;
-        let _released = (all.iter()).find_map(|group| release_if_far(&self.node, *group, permit));
+        let _released =
+            (all.iter()).find_map(|shard| release_if_far(&self.node, shard.group, permit));
         self.successors
             .until_taken_over(&links, request.tenant, deadline)
             .await?;
         let groups = self.successors.serving_shards(&links, request.tenant)?;
         let counts = groups
             .iter()
-            .map(|group| self.count(&links, *group, request.tenant, deadline));
+            .map(|shard| self.count(&links, *shard, request.tenant, deadline));
         let counts = try_join_all(counts).await?;
+        let has_splits = groups.iter().any(|shard| shard.slots.is_some());
         // Since this format, every node answers the queries that a merge needs.
-        if has_several_regions(&all) && self.node.writes_format(Format::DROP_CHUNKS)? {
+        if has_splits
+            || has_several_regions(&all) && self.node.writes_format(Format::DROP_CHUNKS)?
+        {
             let counted = groups.into_iter().zip(counts).collect();
             return self.merged_page(&links, request, counted, deadline).await;
         }
@@ -162,7 +169,7 @@ impl Lists {
         &self,
         links: &Links,
         request: &ListRequest,
-        groups: &[GroupId],
+        groups: &[Shard],
         counts: &[Counted],
         deadline: Instant,
     ) -> Result<ListReply, TryError> {
@@ -186,9 +193,9 @@ impl Lists {
         let mut scan = self.node.config.max_list_records;
         let limit = request.limit.min(MAX_LIST);
         // The region that the cursor names may be lost by now. Its sessions then live in other regions.
-        let from = groups.partition_point(|group| Some(*group) < first);
-        for (at, (group, counted)) in groups.iter().zip(counts).enumerate().skip(from) {
-            let after = request.after.filter(|_| first == Some(*group));
+        let from = groups.partition_point(|shard| Some(shard.group) < first);
+        for (at, (shard, counted)) in groups.iter().zip(counts).enumerate().skip(from) {
+            let after = request.after.filter(|_| first == Some(shard.group));
             let after = after.map(|after| after.session);
             let live = usize::try_from(counted.live).unwrap_or(usize::MAX);
             if live == 0 || !filtered && after.is_none() && skip >= live {
@@ -202,10 +209,10 @@ impl Lists {
                 scan: scan + if filtered { 0 } else { skip.min(live) },
                 ..moved::part_of(request, after, time_left(deadline)?)
             };
-            let part = self.part(links, *group, *counted, part, deadline).await?;
+            let part = self.part(links, *shard, *counted, part, deadline).await?;
             skip -= part.skipped;
             scan = scan.saturating_sub(part.scanned - if filtered { 0 } else { part.skipped });
-            last = cursor(*group, part.last).or(last);
+            last = cursor(shard.group, part.last).or(last);
             if filtered {
                 let matches = part.rows.len() + part.skipped;
                 page.total += u64::try_from(matches).unwrap_or(u64::MAX);
@@ -225,13 +232,13 @@ impl Lists {
     async fn count(
         &self,
         links: &Links,
-        group: GroupId,
+        shard: Shard,
         tenant: TenantId,
         deadline: Instant,
     ) -> Result<Counted, TryError> {
-        if let Some(local) = links.directory.local_replica(group) {
-            match self.count_here(&local, tenant, deadline).await {
-                Err(error) if error.may_retry() => {}
+        if let Some(local) = links.directory.local_replica(shard.group) {
+            match self.count_here(&local, shard, tenant, deadline).await {
+                Err(error) if error.may_retry() && error != TryError::OTHER_SHARD => {}
                 end => {
                     return end.map(|live| Counted {
                         live,
@@ -240,10 +247,10 @@ impl Lists {
                 }
             }
         }
-        let request = |timeout| Request::Count(tenant, timeout);
+        let request = |timeout| Request::Count(tenant, timeout).in_slots(shard.slots);
         match self
             .router
-            .ask_replicas(links, group, request, deadline)
+            .ask_replicas(links, shard.group, request, deadline)
             .await?
         {
             Reply::Counted(live) => Ok(Counted {
@@ -258,28 +265,32 @@ impl Lists {
     pub(crate) async fn count_here(
         &self,
         group: &Arc<dyn ShardGroup>,
+        shard: Shard,
         tenant: TenantId,
         deadline: Instant,
     ) -> Result<u64, TryError> {
         let timeout = time_left(deadline)?.min(self.node.config.barrier_timeout);
         group.barrier(timeout).await?;
-        Ok(shard::live_sessions(&View::of(group)?, tenant)?)
+        let view = View::of(group)?;
+        shard.check(&view)?;
+        Ok(shard::live_sessions(&view, tenant)?)
     }
 
     /// One shard's part of a page, from the local replica if that is up to date, and otherwise from another node.
     async fn part(
         &self,
         links: &Links,
-        group: GroupId,
+        shard: Shard,
         counted: Counted,
         request: PartRequest,
         deadline: Instant,
     ) -> Result<Part, TryError> {
         // A local replica that was counted is up to date. One that could not be counted is not asked.
         if counted.is_local
-            && let Some(local) = links.directory.local_replica(group)
+            && let Some(local) = links.directory.local_replica(shard.group)
         {
-            match self.part_here(&local, request.clone()).await {
+            match self.part_here(&local, shard, request.clone()).await {
+                end @ Err(TryError::OTHER_SHARD) => return end,
                 Err(error) if error.may_retry() || error == TryError::Damaged => {}
                 end => return end,
             }
@@ -289,10 +300,11 @@ impl Lists {
                 timeout,
                 ..request.clone()
             })
+            .in_slots(shard.slots)
         };
         match self
             .router
-            .ask_replicas(links, group, asked, deadline)
+            .ask_replicas(links, shard.group, asked, deadline)
             .await?
         {
             Reply::Listed(part) => Ok(part),
@@ -304,9 +316,12 @@ impl Lists {
     pub(crate) async fn part_here(
         &self,
         group: &Arc<dyn ShardGroup>,
+        shard: Shard,
         request: PartRequest,
     ) -> Result<Part, TryError> {
-        let scanned = self.scan_here(group, request, scan::Selection::All).await?;
+        let scanned = self
+            .scan_here(group, shard, request, scan::Selection::All)
+            .await?;
         Ok(scanned.part)
     }
 
@@ -315,9 +330,10 @@ impl Lists {
     pub(crate) async fn list_arrived_here(
         &self,
         group: &Arc<dyn ShardGroup>,
+        shard: Shard,
         request: PartRequest,
     ) -> Result<(Part, Vec<SessionId>), TryError> {
-        let scanned = self.scan_here(group, request, scan::Selection::RecentlyMoved);
+        let scanned = self.scan_here(group, shard, request, scan::Selection::RecentlyMoved);
         let scanned = scanned.await?;
         Ok((scanned.part, scanned.moving))
     }
@@ -326,10 +342,12 @@ impl Lists {
     async fn scan_here(
         &self,
         group: &Arc<dyn ShardGroup>,
+        shard: Shard,
         request: PartRequest,
         among: scan::Selection,
     ) -> Result<scan::Scanned, TryError> {
         let view = View::of(group)?;
+        shard.check(&view)?;
         let now = group.log_time().max(ShardHead::load(&view)?.log_time);
         let live = shard::live_sessions(&view, request.tenant)?;
         let records = usize::try_from(live).unwrap_or(usize::MAX);
@@ -363,6 +381,8 @@ impl Lists {
         self.replication
             .until_all_acknowledged(group, tenant, &scanned.changes, deadline)
             .await?;
+        // Since a split, the feed passes over the child's sessions, and they would seem acknowledged.
+        shard.check(&View::of(group)?)?;
         for change in &scanned.shown_acknowledged {
             self.leases.may_serve(group.id(), Some(*change))?;
         }

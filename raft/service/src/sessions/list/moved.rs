@@ -21,7 +21,8 @@ use super::Lists;
 use crate::error::{NotReadyReason, TryError};
 use crate::regions::homes::LocationQuery;
 use crate::routing::deadline::time_left;
-use crate::routing::links::{Links, group_in_region};
+use crate::routing::links::Links;
+use crate::routing::shards::Shard;
 use crate::routing::wire::payloads::{Part, PartRequest, Row, SiteFilter};
 use crate::routing::wire::{Reply, Request};
 
@@ -62,21 +63,21 @@ impl Lists {
         &self,
         links: &Links,
         request: &ListRequest,
-        groups: &[GroupId],
+        groups: &[Shard],
         page: &mut PageDraft,
         deadline: Instant,
     ) -> Result<(), TryError> {
         let after = page.after;
         let most = request.limit.saturating_add(request.offset);
         let most = most.min(MAX_LIST).saturating_add(1);
-        let asked = groups.iter().copied().map(|group| async move {
+        let asked = groups.iter().copied().map(|shard| async move {
             let part = PartRequest {
                 limit: most,
                 scan: MAX_RECENT,
                 ..part_of(request, after, time_left(deadline)?)
             };
-            let arrived = self.arrived_in(links, group, part, deadline).await?;
-            Ok::<_, TryError>((group, arrived))
+            let arrived = self.arrived_in(links, shard, part, deadline).await?;
+            Ok::<_, TryError>((shard.group, arrived))
         });
         let arrived = try_join_all(asked).await?;
         // If a shard has more such sessions, the page must end before them.
@@ -110,17 +111,18 @@ impl Lists {
     async fn arrived_in(
         &self,
         links: &Links,
-        group: GroupId,
+        shard: Shard,
         part: PartRequest,
         deadline: Instant,
     ) -> Result<(Part, Vec<SessionId>), TryError> {
-        if let Some(local) = links.directory.local_replica(group) {
+        if let Some(local) = links.directory.local_replica(shard.group) {
             let timeout = time_left(deadline)?.min(self.node.config.barrier_timeout);
             let here = async {
                 local.barrier(timeout).await?;
-                self.list_arrived_here(&local, part.clone()).await
+                self.list_arrived_here(&local, shard, part.clone()).await
             };
             match here.await {
+                end @ Err(TryError::OTHER_SHARD) => return end,
                 Err(error) if error.may_retry() || error == TryError::Damaged => {}
                 end => return end,
             }
@@ -130,10 +132,11 @@ impl Lists {
                 timeout,
                 ..part.clone()
             })
+            .in_slots(shard.slots)
         };
         match self
             .router
-            .ask_replicas(links, group, asked, deadline)
+            .ask_replicas(links, shard.group, asked, deadline)
             .await?
         {
             Reply::ListedArrived(part, moving) => Ok((part, moving)),
@@ -161,13 +164,18 @@ impl Lists {
                 };
                 region = home;
             }
-            let group = group_in_region(links, session, region)?;
-            match self.location_of(request, session, group, deadline).await? {
+            let shard = Shard::of_session(links, session, region)?;
+            match self
+                .location_of(request, session, shard.group, deadline)
+                .await?
+            {
                 Location::Here(epoch, _) => {
-                    let row = self.row_of(links, request, session, group, deadline);
+                    let row = self.row_of(links, request, session, shard, deadline);
                     let row = row.await?;
                     // The session may have left in between.
-                    let now = self.location_of(request, session, group, deadline).await?;
+                    let now = self
+                        .location_of(request, session, shard.group, deadline)
+                        .await?;
                     if row.is_some() || matches!(now, Location::Here(now, _) if now == epoch) {
                         return Ok(row);
                     }
@@ -201,7 +209,7 @@ impl Lists {
         links: &Links,
         request: &ListRequest,
         session: SessionId,
-        group: GroupId,
+        shard: Shard,
         deadline: Instant,
     ) -> Result<Option<Row>, TryError> {
         let part = PartRequest {
@@ -209,15 +217,18 @@ impl Lists {
             scan: 1,
             ..part_of(request, session.previous(), time_left(deadline)?)
         };
-        let counted = match links.directory.local_replica(group) {
-            Some(local) => self.count_here(&local, request.tenant, deadline).await.ok(),
+        let counted = match links.directory.local_replica(shard.group) {
+            Some(local) => self
+                .count_here(&local, shard, request.tenant, deadline)
+                .await
+                .ok(),
             None => None,
         };
         let counted = super::Counted {
             live: 1,
             is_local: counted.is_some(),
         };
-        let part = self.part(links, group, counted, part, deadline).await?;
+        let part = self.part(links, shard, counted, part, deadline).await?;
         Ok(part.rows.into_iter().find(|row| row.session == session))
     }
 }

@@ -1,20 +1,23 @@
 //! Searches a tenant's sessions in the order of the index, so that the work does not grow with the tenant.
 //!
 //! The beginning of a name and the end of a login are ranges of index tokens. Unlike a list, a search may miss or repeat a
-//! session that changes or moves between two pages.
+//! session that changes or moves between two pages. A cursor names slots, so it holds when their shard is split.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::pin::pin;
 
 use bincode::{Decode, Encode};
 use document::fold_case;
+use futures::future::try_join_all;
 use futures::stream::{self, StreamExt as _};
 use interface::{IndexPosition, SearchCursor, SearchReply, SearchRequest};
 use model::format::Format;
-use model::id::{GroupId, SessionId};
+use model::id::SessionId;
 use model::scope::KeyScope;
 use model::shard::{self, EXPIRED, IndexToken, Record};
 use model::state::StateRead;
+use tokio::time::Instant;
 
 use super::moved::part_of;
 use super::scan::{Reader, Scanned, Selection};
@@ -23,7 +26,10 @@ use crate::encryption::content::ContentError;
 use crate::encryption::index_tokens::{EMPTIED, IndexTokenizer, MORE_SITES, of_end};
 use crate::error::TryError;
 use crate::routing::deadline::deadline_in;
+use crate::routing::links::Links;
+use crate::routing::retry::with_present_tables;
 use crate::routing::router::query::{GroupQuery, Queried};
+use crate::routing::shards::Shard;
 use crate::routing::wire::payloads::{PartRequest, Row};
 
 /// Most records that one shard reads for a page.
@@ -55,6 +61,7 @@ pub(crate) struct Found {
 
 impl GroupQuery for SearchQuery {
     const NUMBER: u8 = 71;
+    const SPANS_SLOTS: bool = true;
     type Answer = Found;
     type Part = Lists;
 
@@ -66,7 +73,9 @@ impl GroupQuery for SearchQuery {
             tokens,
             last_token,
             ..
-        } = lists.scan_here(at.group, request.clone(), among).await?;
+        } = lists
+            .scan_here(at.group, at.shard, request.clone(), among)
+            .await?;
         let position = |session| IndexPosition {
             token: tokens.get(&session).copied(),
             session,
@@ -88,65 +97,127 @@ impl GroupQuery for SearchQuery {
     }
 }
 
+/// The shards that have a range of a region's slots, and where a search continues in them. They are several only if a
+/// shard was split after a cursor was made.
+struct Stretch {
+    cursor: SearchCursor,
+    shards: Vec<Shard>,
+}
+
+impl Found {
+    /// The rows of several shards in the order of the index, as far as all were read.
+    fn merge(parts: Vec<Self>) -> Self {
+        let order = |position: &IndexPosition| (position.token, position.session);
+        let stopped_at = parts
+            .iter()
+            .filter_map(|part| part.stopped_at)
+            .min_by_key(order);
+        let mut rows: Vec<_> = parts.into_iter().flat_map(|part| part.rows).collect();
+        rows.retain(|(position, _)| stopped_at.is_none_or(|end| order(position) <= order(&end)));
+        rows.sort_by_key(|(position, _)| order(position));
+        Self { rows, stopped_at }
+    }
+}
+
 impl Lists {
     /// See [`interface::Sessions::search`].
     pub(crate) async fn search(&self, request: &SearchRequest) -> Result<SearchReply, TryError> {
         self.node.needs_format(Format::SHARING)?;
+        let deadline = deadline_in(request.filter.timeout);
+        with_present_tables(&self.node, deadline, || self.search_page(request, deadline)).await
+    }
+
+    /// What a search has still to read, in the order of regions and slots.
+    fn stretches(&self, links: &Links, request: &SearchRequest) -> Result<Vec<Stretch>, TryError> {
+        let mut stretches = BTreeMap::new();
+        for shard in self
+            .successors
+            .serving_shards(links, request.filter.tenant)?
+        {
+            let Some(region) = shard
+                .region()
+                .filter(|region| !request.without.contains(region))
+            else {
+                continue;
+            };
+            let slots = shard.range(links)?;
+            let cursor = match request.after {
+                Some(last) if (region, slots.end) <= (last.region, last.slots.first) => continue,
+                Some(last)
+                    if last.after.is_some()
+                        && last.region == region
+                        && last.slots.overlaps(slots) =>
+                {
+                    last
+                }
+                _ => SearchCursor {
+                    region,
+                    slots,
+                    after: None,
+                },
+            };
+            let empty = Stretch {
+                cursor,
+                shards: Vec::new(),
+            };
+            stretches
+                .entry((region, cursor.slots))
+                .or_insert(empty)
+                .shards
+                .push(shard);
+        }
+        Ok(stretches.into_values().collect())
+    }
+
+    async fn search_page(
+        &self,
+        request: &SearchRequest,
+        deadline: Instant,
+    ) -> Result<SearchReply, TryError> {
         let (filter, links) = (&request.filter, self.node.links()?);
-        let deadline = deadline_in(filter.timeout);
         self.successors
             .until_taken_over(&links, filter.tenant, deadline)
             .await?;
-        let mut groups = self.successors.serving_shards(&links, filter.tenant)?;
-        groups.retain(|group| request.after.is_none_or(|after| after.group <= *group));
-        groups.retain(|group| {
-            !group
-                .region()
-                .is_some_and(|region| request.without.contains(&region))
-        });
-        let ask = |group: GroupId| async move {
-            let after = request
-                .after
-                .filter(|cursor| cursor.group == group)
-                .and_then(|cursor| cursor.after);
-            let part = PartRequest {
-                limit: filter.limit,
-                scan: MAX_RECORDS.min(self.node.config.max_list_records),
-                ..part_of(filter, after.map(|after| after.session), filter.timeout)
-            };
-            let prefix = request.prefix.clone();
-            let query = SearchQuery(
-                part,
-                Search {
-                    prefix,
+        let ask = |Stretch { cursor, shards }| async move {
+            let parts = shards.into_iter().map(|shard| {
+                let part = PartRequest {
+                    limit: filter.limit,
+                    scan: MAX_RECORDS.min(self.node.config.max_list_records),
+                    ..part_of(
+                        filter,
+                        cursor.after.map(|after| after.session),
+                        filter.timeout,
+                    )
+                };
+                let search = Search {
+                    prefix: request.prefix.clone(),
                     unusable: request.unusable,
-                    after,
-                },
-            );
-            (
-                group,
-                after,
-                self.router.query_with(self, group, query, deadline).await,
-            )
+                    after: cursor.after,
+                };
+                self.router
+                    .query_with(self, shard, SearchQuery(part, search), deadline)
+            });
+            (cursor, try_join_all(parts).await.map(Found::merge))
         };
-        let mut answers = pin!(stream::iter(groups).map(ask).buffered(CONCURRENT_SHARDS));
+        let stretches = self.stretches(&links, request)?;
+        let mut answers = pin!(stream::iter(stretches).map(ask).buffered(CONCURRENT_SHARDS));
         let mut sessions = Vec::new();
         let next = 'page: loop {
-            let Some((group, mut after, found)) = answers.next().await else {
+            let Some((mut cursor, found)) = answers.next().await else {
                 break None;
             };
             let Found { rows, stopped_at } = found?;
             for (position, row) in rows {
                 if sessions.len() >= filter.limit {
-                    break 'page Some(SearchCursor { group, after });
+                    break 'page Some(cursor);
                 }
                 sessions.push(listed(row));
-                after = Some(position);
+                cursor.after = Some(position);
             }
             if stopped_at.is_some() {
                 break Some(SearchCursor {
-                    group,
                     after: stopped_at,
+                    ..cursor
                 });
             }
         };

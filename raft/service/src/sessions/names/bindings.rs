@@ -32,12 +32,13 @@ use crate::routing::wire::{Reply, Request};
 use raft_api::shard::ShardGroup;
 
 impl Names {
-    /// The region that keeps the bindings of a tenant without a record group, and the number of its shards.
+    /// The region that keeps the bindings of a tenant without a record group, and the number of shards that have them.
     pub(super) fn binding_region(&self, tenant: TenantId) -> Result<(RegionId, u16), TryError> {
         let ledger_region = self.regions.ledger_region_of(tenant)?;
-        let mut regions = self.node.links()?.directory.regions().into_iter();
-        let found = regions.find(|(region, _)| *region == ledger_region);
-        found.ok_or(TryError::NotReady(NotReadyReason::Stale))
+        Ok((
+            ledger_region,
+            self.node.links()?.table(ledger_region)?.founded(),
+        ))
     }
 
     /// Whether the region that keeps a tenant's bindings is declared lost.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use model::id::{SessionKey, TenantId, Version};
 
-use model::meta::{LOSS_TIMEOUT, history};
+use model::meta::{LOSS_TIMEOUT, MetaState, history};
 use model::shard::{BindingBasis, NameBinding, Record};
 use model::tenant::replication::{
     FailoverMode, ReplicationMode, ReplicationSettings, SilentSuccessor,
@@ -110,6 +110,7 @@ impl Names {
     async fn check_names(&self, lost: UnixMillis) -> Result<(), TryError> {
         // The sessions that other regions knew have been taken over, so few are still in their first epoch.
         let created = ..lost.plus(LOSS_TIMEOUT);
+        let before = self.settled_shards()?;
         for group in self.node.led_shards()? {
             let mut next = Some(SessionKey::FIRST);
             while let Some(from) = next {
@@ -127,6 +128,22 @@ impl Names {
                 tokio::task::yield_now().await;
             }
         }
-        Ok(())
+        // The sessions of a child that was split off meanwhile may not have been seen.
+        (self.settled_shards()? == before)
+            .then_some(())
+            .ok_or(TryError::OTHER_SHARD)
+    }
+
+    /// The number of this region's shards. Fails while one is being split.
+    fn settled_shards(&self) -> Result<u16, TryError> {
+        let record = self
+            .node
+            .read_meta(MetaState::load)?
+            .regions
+            .remove(&self.node.region);
+        let settled = record.filter(|record| record.splits.under_way.is_none());
+        settled
+            .map(|record| record.shards)
+            .ok_or(TryError::OTHER_SHARD)
     }
 }

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, try_join_all};
 use interface::Failure;
-use model::id::{GroupId, SessionKey};
-use model::placement::shard_groups;
+use model::id::SessionKey;
 use model::shard::{NameBinding, Record};
 use model::state::{Key, StateError, StateRead as _};
 
@@ -18,6 +17,7 @@ use crate::error::{NotReadyReason, TryError};
 use crate::node::view::View;
 use crate::regions::backfill::{RecordPage, read_page};
 use crate::routing::deadline::deadline_in;
+use crate::routing::shards::Shard;
 use crate::routing::wire::payloads::Swap;
 
 /// Timeout for one barrier, or for the names of one page of sessions.
@@ -58,8 +58,8 @@ impl Service {
     pub fn bind_all_names(&self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
             let names = &self.parts.names;
-            let (region, shards) = names.node.links().map_err(unchanged)?.directory.region();
-            for shard in shard_groups(region, shards) {
+            let (region, links) = (names.node.region, names.node.links().map_err(unchanged)?);
+            for shard in Shard::all(&links.table(region).map_err(unchanged)?, region) {
                 let (view, mut next) = (
                     names.view_of(shard).await.map_err(unchanged)?,
                     Some(SessionKey::FIRST),
@@ -92,11 +92,13 @@ impl Names {
         Ok(())
     }
 
-    async fn view_of(&self, shard: GroupId) -> Result<View, TryError> {
-        let local = self.node.links()?.directory.local_replica(shard);
+    async fn view_of(&self, shard: Shard) -> Result<View, TryError> {
+        let local = self.node.links()?.directory.local_replica(shard.group);
         let local = local.ok_or(TryError::NotReady(NotReadyReason::Starting))?;
         local.barrier(STEP_TIMEOUT).await?;
-        View::of(&local)
+        let view = View::of(&local)?;
+        shard.check(&view)?;
+        Ok(view)
     }
 
     /// A session that is damaged, or whose tenant is erased, must not keep all others waiting.

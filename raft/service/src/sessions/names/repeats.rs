@@ -25,7 +25,9 @@ use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
 use crate::regions::homes::ALL_REGIONS_TIMEOUT;
 use crate::regions::homes::SEARCH_TIMEOUT;
+use crate::routing::retry::with_present_tables;
 use crate::routing::router::query::{GroupQuery, Queried};
+use crate::routing::shards::check_slot;
 use crate::routing::wire::name_check::{NameAction, NameCheck};
 
 /// The epoch of a former session of which only the id is stored.
@@ -154,7 +156,8 @@ impl<'a> Repeat<'a> {
             }
             return self.reply_of_leader(first.session).await;
         }
-        let search = self.search(former).await.map_err(unchanged)?;
+        let search = with_present_tables(node, self.deadline, || self.search(former));
+        let search = search.await.map_err(unchanged)?;
         self.lacks_answer |= search.lacks_answer;
         let (session, version) = match search.outcome {
             Some(Outcome::Written {
@@ -218,6 +221,7 @@ impl<'a> Repeat<'a> {
                 Ok(None) => {
                     silent.insert(group);
                 }
+                Err(error @ TryError::OTHER_SHARD) => return Err(error),
                 Err(error) => end = Err(error),
             }
             if outcome.is_some() || awaited.iter().all(|(asked, _)| silent.contains(asked)) {
@@ -261,7 +265,10 @@ impl<'a> Repeat<'a> {
             return answer.map(Some);
         }
         let until = self.deadline.min(Instant::now() + SEARCH_TIMEOUT);
-        Ok(self.names.router.query(group, query, until).await.ok())
+        match self.names.router.query(group, query, until).await {
+            Err(error @ TryError::OTHER_SHARD) => Err(error),
+            answer => Ok(answer.ok()),
+        }
     }
 
     /// The answer that a session's leader remembers for the key. Nothing is written.
@@ -384,6 +391,12 @@ impl GroupQuery for IdempotencyQuery {
     type Answer = IdempotencyAnswer;
     type Part = LocalNode;
 
+    /// With several slots, a split may have parted them. The caller then asks anew.
+    fn slot(&self) -> Option<Slot> {
+        let is_single = !self.sessions.is_empty() && self.slots.len() == 1;
+        self.slots.first().copied().filter(|_| is_single)
+    }
+
     /// Only the question for the key of an erasure names no session.
     fn records_of(&self) -> Option<TenantId> {
         self.sessions.is_empty().then_some(self.tenant)
@@ -391,6 +404,10 @@ impl GroupQuery for IdempotencyQuery {
 
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         let (now, mut answer) = (at.group.log_time(), IdempotencyAnswer::default());
+        // Both halves of a split have the keys, and only the slot's half has the new ones.
+        for session in &self.sessions {
+            check_slot(&at.view, session.slot())?;
+        }
         for slot in &self.slots {
             answer.outcome = shard::outcome_of_key(&at.view, self.tenant, *slot, &self.tag, now)?;
             if answer.outcome.is_some() {

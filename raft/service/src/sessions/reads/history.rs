@@ -6,7 +6,7 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 use interface::{History, HistoryEntry, Refused};
 use model::format::Format;
-use model::id::SessionKey;
+use model::id::{SessionKey, Slot};
 use model::shard::{self, Record};
 
 use super::Reads;
@@ -25,6 +25,10 @@ impl GroupQuery for HistoryQuery {
     const NUMBER: u8 = 48;
     type Answer = History;
     type Part = Reads;
+
+    fn slot(&self) -> Option<Slot> {
+        Some(self.0.session.slot())
+    }
 
     async fn answer(&self, reads: &Reads, at: Queried<'_>) -> Result<History, TryError> {
         let (key, view) = (self.0, &at.view);

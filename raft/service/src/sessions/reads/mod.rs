@@ -163,6 +163,7 @@ impl Reads {
                     .note_local_use(group, SessionKey::new(request.tenant, request.session));
             }
             match self.read_here(&local, &request, until, permit).await {
+                end @ Err(TryError::OTHER_SHARD) => return end,
                 Err(TryError::NotLeader(_) | TryError::NotReady(_) | TryError::Damaged) => {}
                 end => return end,
             }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures::stream::FuturesUnordered;
 use interface::{Consistency, ReadReply, ReadRequest, Refused};
 use model::id::{GroupId, SessionKey};
-use model::shard::{FeedProgress, Record, ShardHead};
+use model::shard::{Record, ShardHead};
 use model::tenant::replication::ReplicationMode;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -23,9 +23,11 @@ use super::{Reads, add_age};
 use crate::error::TryError;
 use crate::node::background::{Job, Turn, next_ended};
 use crate::node::view::View;
+use crate::regions::replication::position::progress_of;
 use crate::regions::replication::queries::LastChangeQuery;
 use crate::routing::links::{Links, group_in_region};
 use crate::routing::router::{RemoteCallError, Target};
+use crate::routing::shards::Shard;
 use crate::routing::wire::{Reply, Request};
 use raft_api::log_time::TimeStatus;
 use raft_api::shard::ShardGroup;
@@ -56,11 +58,11 @@ struct ReplicaAge {
 
 /// The age of copies, by the shard that they come from.
 #[derive(Default)]
-pub(crate) struct ReplicaAges(Mutex<BTreeMap<GroupId, ReplicaAge>>);
+pub(crate) struct ReplicaAges(Mutex<BTreeMap<Shard, ReplicaAge>>);
 
 impl ReplicaAges {
     /// The age of copies from a shard, if all of its changes up to `upto` are here.
-    fn age(&self, shard: GroupId, upto: u64) -> Option<Duration> {
+    fn age(&self, shard: Shard, upto: u64) -> Option<Duration> {
         let mut ages = self.0.lock();
         let age = ages.entry(shard).or_default();
         age.last_read = Some(Instant::now());
@@ -74,7 +76,7 @@ impl ReplicaAges {
     }
 
     /// The shards to query now.
-    fn due_for_query(&self) -> Vec<GroupId> {
+    fn due_for_query(&self) -> Vec<Shard> {
         let mut ages = self.0.lock();
         let lately = |age: &ReplicaAge| {
             age.last_read
@@ -90,7 +92,7 @@ impl ReplicaAges {
     }
 
     /// Records a shard's answer: the number of its last change. `None` if it did not answer.
-    fn answered(&self, shard: GroupId, asked: Instant, change: Option<u64>) {
+    fn answered(&self, shard: Shard, asked: Instant, change: Option<u64>) {
         let mut ages = self.0.lock();
         let age = ages.entry(shard).or_default();
         age.is_queried = false;
@@ -185,11 +187,12 @@ impl Reads {
         {
             return Ok(None);
         }
-        let home = group_in_region(links, key.session, copied.pointer.home)?;
-        let GroupId::Shard(region, shard) = home else {
-            return Ok(None);
-        };
-        let stream = FeedProgress::load(&view, region, shard)?;
+        let table = links
+            .directory
+            .shard_table(copied.pointer.home)
+            .ok_or(Refused::NotFound)?;
+        let home = Shard::of_slot(&table, copied.pointer.home, key.session.slot());
+        let stream = progress_of(&view, &table, home)?;
         let now = ShardHead::load(&view)?.log_time;
         let by_clocks = || {
             let is_whole = alone && stream.round > 0 && stream.complete_round == stream.round;
@@ -232,7 +235,7 @@ impl Reads {
         }
     }
 
-    async fn query_replica_age(&self, shard: GroupId) {
+    async fn query_replica_age(&self, shard: Shard) {
         let asked = Instant::now();
         let answer = self
             .router
@@ -248,7 +251,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_copy_is_as_old_as_the_last_answer_that_it_covers() {
-        let (ages, shard) = (ReplicaAges::default(), GroupId::Meta);
+        let (ages, shard) = (ReplicaAges::default(), Shard::from(GroupId::Meta));
         assert_eq!(ages.age(shard, 5), None);
         assert_eq!(ages.due_for_query(), [shard]);
         assert_eq!(ages.due_for_query(), [], "a query is under way");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use interface::Failure;
-use model::id::{SessionKey, Version};
+use model::id::{SessionKey, Slot, Version};
 use model::shard::{self, Revision};
 
 use super::Reads;
@@ -21,6 +21,10 @@ impl GroupQuery for RevisionsQuery {
     const NUMBER: u8 = 7;
     type Answer = Vec<(Version, Revision)>;
     type Part = Replication;
+
+    fn slot(&self) -> Option<Slot> {
+        Some(self.0.session.slot())
+    }
 
     async fn answer(
         &self,

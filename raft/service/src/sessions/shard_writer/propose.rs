@@ -457,6 +457,7 @@ pub(super) fn rejected(rejection: &Rejection) -> Result<RoundResult, TryError> {
         Rejection::Sealed | Rejection::RecordsMoved(_) => {
             Err(TryError::NotReady(NotReadyReason::Moving))
         }
+        Rejection::OtherShard => Err(TryError::OTHER_SHARD),
         Rejection::OutdatedKey => Err(TryError::NotReady(NotReadyReason::TenantKeyChanged)),
         Rejection::Erased => Err(Refused::Erased.into()),
         Rejection::Moved(away) => Err(TryError::Moved(away.home, away.epoch)),

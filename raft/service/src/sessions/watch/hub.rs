@@ -4,6 +4,7 @@
 //! and the watcher learns that. Bodies stay sealed, as the state machine has them.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::iter::from_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -76,12 +77,9 @@ impl Subscriber {
         Some(event)
     }
 
-    /// Drops the queue, because the group's state was replaced.
+    /// Notes that the group's state was replaced, or that the shard was split.
     fn replace(&self) {
-        let mut queue = self.queue.lock();
-        self.clear(&mut queue);
-        queue.replaced = true;
-        drop(queue);
+        self.queue.lock().replaced = true;
         self.wake.notify_one();
     }
 }
@@ -96,8 +94,8 @@ impl Drop for Subscriber {
 /// What a watcher receives.
 pub(super) enum Notification {
     Event(Arc<Event>),
-    /// The group's state was replaced, so earlier changes are not known.
-    Replaced,
+    /// The group's state was replaced, so changes may be missing. Has those that waited.
+    Replaced(Vec<Arc<Event>>),
 }
 
 /// The recent changes of one group, their size in bytes, and the watchers of its sessions.
@@ -260,13 +258,21 @@ pub(super) struct Subscription {
 }
 
 impl Subscription {
+    /// Takes the changes that wait.
+    pub(super) fn drain(&self) -> Vec<Arc<Event>> {
+        let mut queue = self.subscriber.queue.lock();
+        from_fn(|| self.subscriber.pop(&mut queue)).collect()
+    }
+
     /// Waits for the next change. Cancel safe: nothing is lost if it is dropped while it waits.
     pub(super) async fn next(&self) -> Notification {
         loop {
             {
                 let mut queue = self.subscriber.queue.lock();
                 if std::mem::take(&mut queue.replaced) {
-                    return Notification::Replaced;
+                    return Notification::Replaced(
+                        from_fn(|| self.subscriber.pop(&mut queue)).collect(),
+                    );
                 }
                 if let Some(event) = self.subscriber.pop(&mut queue) {
                     return Notification::Event(event);
@@ -322,7 +328,7 @@ mod tests {
     async fn revision(subscription: &Subscription) -> u64 {
         match subscription.next().await {
             Notification::Event(event) => event.version.revision,
-            Notification::Replaced => 0,
+            Notification::Replaced(_) => 0,
         }
     }
 
@@ -335,8 +341,15 @@ mod tests {
         hub.committed(group(), vec![event(4)]);
         hub.replaced(group());
         hub.committed(group(), vec![event(9)]);
-        assert_eq!(revision(&subscription).await, 0);
-        assert_eq!(revision(&subscription).await, 9);
+        let Notification::Replaced(waiting) = subscription.next().await else {
+            panic!("the replacement is not reported")
+        };
+        assert_eq!(
+            Vec::from_iter(waiting.iter().map(|event| event.version.revision)),
+            [4, 9]
+        );
+        hub.committed(group(), vec![event(10)]);
+        assert_eq!(revision(&subscription).await, 10);
         drop(subscription);
         assert!(hub.group(group()).lock().subscribers.is_empty());
     }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use interface::{Refused, WatchEvent};
-use model::id::{GroupId, Version};
+use model::id::Version;
+use model::shard::split::SplitState;
 use model::shard::{Body, Event, EventKind, Live, Record, ShardHead};
 use tokio::time::Instant;
 
@@ -17,16 +18,21 @@ use crate::error::TryError;
 use crate::node::view::{View, job_size};
 use crate::regions::homes::find_live;
 use crate::routing::deadline::time_left;
+use crate::routing::retry::retry_pause;
+use crate::routing::shards::Shard;
 use crate::sessions::cache::DecryptedDocument;
 use crate::sessions::shard_writer::propose::stored_session;
 use raft_api::shard::ShardGroup;
 
 /// How often a watch without changes checks whether the replica is still here.
 const REPLICA_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a watch waits for this node's replica of a child. Then it asks other nodes.
+const SPLIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state of a watch that the local replica feeds.
 pub(super) struct Local {
-    group: GroupId,
+    /// The session's shard, with the slots that it had when the watch last knew all changes.
+    shard: Shard,
     subscription: Subscription,
     /// Changes from before the subscription, to be sent first.
     backlog: VecDeque<Arc<Event>>,
@@ -65,7 +71,10 @@ impl Local {
             .await?;
         let current = live.version;
         let mut local = Self {
-            group,
+            shard: Shard {
+                group,
+                slots: SplitState::load(&view)?.slots,
+            },
             subscription,
             backlog: VecDeque::new(),
             reload: false,
@@ -88,10 +97,11 @@ impl Local {
 
     /// The next change to send. Cancel safe: if it is dropped while it waits, nothing is lost, or a resync follows.
     pub(super) async fn next(&mut self, watched: &mut Watched) -> Next {
+        let mut split_at = None;
         loop {
             let links = watched.watches.node.links();
             let replica = links.and_then(|links| {
-                let local = links.directory.local_replica(self.group);
+                let local = links.directory.local_replica(self.shard.group);
                 local.ok_or(TryError::NotLeader(None))
             });
             let replica = match replica {
@@ -103,26 +113,45 @@ impl Local {
                 }
             };
             let notice = if self.reload {
-                self.current_document(watched, &replica).await
-            } else if let Some(event) = self.backlog.pop_front() {
-                self.event_to_change(watched, &replica, &event).await
-            } else {
-                match tokio::time::timeout(REPLICA_CHECK_INTERVAL, self.subscription.next()).await {
-                    Err(_elapsed) => continue,
-                    Ok(Notification::Event(event)) => {
-                        self.event_to_change(watched, &replica, &event).await
-                    }
-                    Ok(Notification::Replaced) => {
-                        self.reload = true;
-                        continue;
-                    }
+                match self.follow_split(watched, &replica) {
+                    Ok(true) => continue,
+                    Ok(false) => self.current_document(watched, &replica).await,
+                    Err(error) => Err(error),
                 }
+            } else {
+                let event = match self.backlog.pop_front() {
+                    Some(event) => event,
+                    None => {
+                        match tokio::time::timeout(REPLICA_CHECK_INTERVAL, self.subscription.next())
+                            .await
+                        {
+                            Err(_elapsed) => continue,
+                            Ok(Notification::Event(event)) => event,
+                            Ok(Notification::Replaced(waiting)) => {
+                                (self.backlog, self.reload) = (waiting.into(), true);
+                                continue;
+                            }
+                        }
+                    }
+                };
+                let change = self.event_to_change(watched, &replica, &event).await;
+                if matches!(change, Err(TryError::OTHER_SHARD)) {
+                    self.backlog.push_front(event);
+                }
+                change
             };
             match notice {
                 Ok(Some(next)) => return next,
                 Ok(None) => {}
                 // Another replica may have the session undamaged.
                 Err(TryError::Damaged) => return Next::AskOthers,
+                Err(TryError::OTHER_SHARD) => {
+                    if split_at.get_or_insert_with(Instant::now).elapsed() >= SPLIT_TIMEOUT {
+                        return Next::AskOthers;
+                    }
+                    self.reload = true;
+                    tokio::time::sleep(retry_pause()).await;
+                }
                 Err(error) => {
                     // The current document will replace the change that could not be read.
                     self.reload = true;
@@ -130,6 +159,53 @@ impl Local {
                 }
             }
         }
+    }
+
+    /// Returns whether the shard was split. The watch then follows the session's half, and needs no current document if it
+    /// has each change.
+    fn follow_split(
+        &mut self,
+        watched: &Watched,
+        replica: &Arc<dyn ShardGroup>,
+    ) -> Result<bool, TryError> {
+        let (present, key, watches) = (
+            Shard::of_replica(replica)?,
+            watched.session_key(),
+            &watched.watches,
+        );
+        if present == self.shard {
+            return Ok(false);
+        }
+        self.backlog.extend(self.subscription.drain());
+        if present
+            .slots
+            .is_some_and(|slots| !slots.contains(key.session.slot()))
+        {
+            let links = watches.node.links()?;
+            let child = links.present_group(present.group, key.session.slot())?;
+            if child == present.group || links.directory.local_replica(child).is_none() {
+                return Err(TryError::OTHER_SHARD);
+            }
+            // A child has slots, so the next call compares its state with the backlog.
+            (self.shard, self.subscription) = (child.into(), watches.hub.subscribe(child, key));
+            return Ok(true);
+        }
+        let view = View::of(replica)?;
+        let now = ShardHead::load(&view)?.log_time;
+        let known = self
+            .backlog
+            .iter()
+            .map(|event| event.version)
+            .fold(watched.last_version, Version::max);
+        if let Some(Record::Live(live)) = Record::load(&view, key.tenant, key.session)?
+            && live.expires.is_none_or(|at| now < at)
+            && let Some(later) = watches.hub.since(present.group, key, known, live.version)
+        {
+            self.backlog.extend(later);
+            self.reload = false;
+        }
+        self.shard = present;
+        Ok(true)
     }
 
     /// The change to send for an event. `None` if the watcher already has it, or if the current document is sent

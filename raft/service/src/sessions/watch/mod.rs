@@ -195,6 +195,7 @@ async fn begin(
         .await?;
     match links.directory.local_replica(group) {
         Some(local) => match Local::begin(watched, local, from, deadline).await {
+            Err(error @ TryError::OTHER_SHARD) => Err(error),
             // The local replica is not ready. Replicas on other nodes may be.
             Err(TryError::NotReady(_) | TryError::NotLeader(_)) => {
                 Ok(Source::Poll(Poll::begin(watched, from, deadline).await?))

@@ -196,3 +196,14 @@ async fn killed_leaders_lose_and_repeat_no_event_and_an_erasure_destroys_its_det
     shop.0.service(1).erase(TENANT, session, TTL).await.unwrap();
     assert_eq!(shop.events_after(2).await, ["NeedsLogin", "SessionDeleted"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_event_that_stays_with_the_parent_gets_its_details_from_the_child() {
+    let shop = Shop::saved_for_child().await;
+    shop.subscribe(WebhookKind::SessionDeleted).await;
+    let mut delete = shop.call(WriteOp::Delete);
+    delete.request.options.by = Some(std::sync::Arc::default());
+    delete.ok().await;
+    shop.0.splitter().split(ShardId(0)).await;
+    assert_eq!(shop.events_after(4).await, ["SessionDeleted shop"]);
+}

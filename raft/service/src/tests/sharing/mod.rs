@@ -59,6 +59,15 @@ impl Shop {
         (shop, session)
     }
 
+    /// The same with a session that a split of the first shard gives to the child.
+    async fn saved_for_child() -> Self {
+        let shop = Self::free();
+        let mut save = shop.save(&[("a.test", "a-1")]);
+        save.request.session = id_in_slot(&shop.0, 4000);
+        save.ok().await;
+        shop
+    }
+
     fn call(&self, op: WriteOp) -> Call<'_> {
         let mut request = write(&self.0, new_session(&self.0), op);
         request.not_after = self.0.clock.now().plus(TTL);

@@ -99,3 +99,20 @@ async fn a_waiter_goes_to_the_next_leader() {
         token(timeout(SECOND / 2, next).await.unwrap());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn waiters_keep_their_order_when_their_session_goes_to_a_child() {
+    for node in [1, 2, 4] {
+        let shop = Shop::saved_for_child().await;
+        let lock = shop.lock().await;
+        let next = shop.acquire("next", 55).through(node).waiting().await;
+        let mut last = shop.acquire("last", 55).waiting().await;
+        shop.0.splitter().split(ShardId(0)).await;
+        shop.save(&[("a.test", "a-2")]).with(lock).ok().await;
+        shop.release(lock).ok().await;
+        timeout(SECOND / 4, &mut last).await.unwrap_err();
+        let next = token(timeout(SECOND / 4, next).await.unwrap());
+        shop.release(next).ok().await;
+        token(timeout(SECOND / 4, last).await.unwrap());
+    }
+}

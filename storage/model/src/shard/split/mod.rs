@@ -14,7 +14,7 @@ mod ownership;
 mod prune;
 mod views;
 
-pub use ownership::{is_for_other_shard, is_inherited, slot_of_row};
+pub use ownership::{is_for_other_shard, is_inherited, slot_of_command, slot_of_row};
 pub(super) use views::OwnState;
 pub use views::OwnView;
 

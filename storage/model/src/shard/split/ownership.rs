@@ -128,6 +128,8 @@ pub const fn is_inherited(key: &Key) -> bool {
 )]
 pub(super) fn slot_of_key(key: &Key) -> Option<Slot> {
     match *key {
+        // The key of a tenant's index is stored under an id that no session has.
+        Key::WrappedKey(_, id) if !id.is_well_formed() => None,
         Key::Session(_, session)
         | Key::Body(_, session)
         | Key::BodySlot(_, session, _)
@@ -149,10 +151,7 @@ pub(super) fn slot_of_key(key: &Key) -> Option<Slot> {
             | Due::Revision(_, session, _)
             | Due::AbortMove(_, session)
             | Due::Placeholder(_, session),
-        ) => {
-            // The key of a tenant's index is stored under an id that no session has.
-            session.is_well_formed().then(|| session.slot())
-        }
+        ) => Some(session.slot()),
         _ => None,
     }
 }
@@ -171,7 +170,18 @@ pub fn slot_of_row(key: &Key, value: &Bytes) -> Result<Option<Slot>, StateError>
 /// Whether a command needs a slot that is not one of these. Commands that only change sessions which they find need none.
 #[must_use]
 pub fn is_for_other_shard(command: &Command, own: SlotRange) -> bool {
-    let test = |slot: Slot| !own.contains(slot);
+    if let Command::Replicate(ReplicationStep::ApplyBatch(batch)) = command {
+        return batch
+            .sessions
+            .iter()
+            .any(|(_, session, _)| !own.contains(session.slot()));
+    }
+    slot_of_command(command).is_some_and(|slot| !own.contains(slot))
+}
+
+/// The slot that a command needs, if it is about one.
+#[must_use]
+pub fn slot_of_command(command: &Command) -> Option<Slot> {
     let session = match command {
         Command::Create { session, .. }
         | Command::Update { session, .. }
@@ -187,13 +197,7 @@ pub fn is_for_other_shard(command: &Command, own: SlotRange) -> bool {
         Command::Share(share) => Some(share.key.session),
         Command::ExpandDelta(expand) => Some(expand.key.session),
         Command::Billing(BillingStep::SessionsElsewhere(tenant, _)) => {
-            return test(slot_of(*tenant));
-        }
-        Command::Replicate(ReplicationStep::ApplyBatch(batch)) => {
-            return batch
-                .sessions
-                .iter()
-                .any(|(_, session, _)| test(session.slot()));
+            return Some(slot_of(*tenant));
         }
         Command::Replicate(ReplicationStep::Replace(step)) => Some(step.key.session),
         Command::Replicate(ReplicationStep::Failover(step)) => session_of_failover(step),
@@ -226,7 +230,7 @@ pub fn is_for_other_shard(command: &Command, own: SlotRange) -> bool {
         | Command::StoreActivity(_)
         | Command::Split(_) => None,
     };
-    session.is_some_and(|session| test(session.slot()))
+    session.map(SessionId::slot)
 }
 
 const fn session_of_failover(step: &FailoverStep) -> Option<SessionId> {

@@ -38,7 +38,11 @@ impl Clients {
             scan: 100,
             timeout,
         };
-        let part = service.parts.lists.part_here(&group, request).await?;
+        let part = service
+            .parts
+            .lists
+            .part_here(&group, group.id().into(), request)
+            .await?;
         let mut rows = part.rows.into_iter();
         let row = rows.find(|row| row.session == session);
         Ok(row.map(|row| row.summary.name))

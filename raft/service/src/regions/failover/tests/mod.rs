@@ -20,6 +20,7 @@
 //! | `spending_caps.rs` | a spending cap holds over all regions |
 //! | `session_limits.rs` | a limit of live sessions counts older ones in all regions |
 //! | `sharing_copies.rs` | a change that makes no version reaches the successor |
+//! | `splits.rs` | shards split on either side of a stream, also just before a loss |
 //! | `sink.rs` | invoices and marks for a usage sink, and the work for them |
 //! | `webhooks.rs` | tenants' endpoints: invoices and marks, new keys, turns |
 //! | `outages.rs` | a region that is down costs calls, and gives a credit by its share of the month |
@@ -53,6 +54,7 @@ mod session_limits;
 mod sharing_copies;
 mod sink;
 mod spending_caps;
+mod splits;
 mod successor;
 mod webhooks;
 
@@ -64,7 +66,7 @@ use interface::{
     WriteRequest,
 };
 use model::codec::Blob;
-use model::id::{RegionId, SessionId, Slot, TenantId};
+use model::id::{RegionId, SessionId, ShardId, Slot, TenantId};
 use model::meta::TenantChange;
 use model::placement::{region_for_idempotency_key, slot_for_idempotency_key};
 use model::shard::IdempotencyTag;
@@ -332,6 +334,12 @@ impl Clients {
         let id = self.id(from, None).await;
         let request = self.request(id, WriteOp::Create(Blob::default()));
         self.send(from, request).await.unwrap().session
+    }
+
+    async fn create_in_slot(&self, slot: u16) -> SessionId {
+        let id = SessionId::new(EU, Slot::wrapping(slot), random());
+        let request = self.request(id, WriteOp::Create(Blob::default()));
+        self.send(EU, request).await.unwrap().session
     }
 
     /// Creates twelve sessions with idempotency keys, so that some are born in each region. The same keys return the

@@ -204,7 +204,7 @@ async fn a_birth_region_that_was_cut_off_learns_of_the_last_of_two_deletions() {
 async fn backup_of(users: &Clients, session: SessionId) -> Frame {
     let (service, shard) = (
         users.regions.service(EU),
-        placement::birth_group(session, 3),
+        placement::ShardTable::new(3).group_of(session, EU),
     );
     let mut export = service
         .export(shard, ExportRequest::default())

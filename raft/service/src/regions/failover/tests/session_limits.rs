@@ -160,3 +160,21 @@ async fn the_sessions_of_a_lost_region_still_count() {
     users.until_region_state(AP, "lost").await;
     assert!(!fits(users.create_limited(EU).await));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_limit_counts_both_halves_of_the_shard_of_the_tenants_slot() {
+    for is_counted_before in [false, true] {
+        let users = Clients::without_sessions(FakeRegions::new([1.0; 3])).await;
+        let table = model::placement::ShardTable::new(3);
+        let split = table.halve(table.shard_of(slot_of(users.tenant))).unwrap();
+        for slot in [split.kept.first, split.given.first].repeat(4) {
+            users.create_in_slot(slot).await;
+        }
+        users.set(TenantChange::Plan("free".to_owned())).await;
+        until_passed(Duration::from_secs(70)).await;
+        assert!(!is_counted_before || fits(users.create_limited(EU).await));
+        users.regions.splitter(EU).split(split.parent).await;
+        while fits(users.create_limited(US).await) {}
+        assert_eq!(users.live().await, 10);
+    }
+}

@@ -197,3 +197,17 @@ async fn a_create_above_the_cap_is_refused_although_an_answer_was_lost() {
         assert!(is_at_cap(&end), "after {millis} ms: {end:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_cap_holds_in_children_and_while_shards_split() {
+    let users = Clients::capped(100).await;
+    for number in 0..20 {
+        users.create_in_slot(number * 800).await;
+    }
+    for parent in 0..3 {
+        users.regions.splitter(EU).split(ShardId(parent)).await;
+    }
+    let splitter = users.regions.splitter(US);
+    let (made, _) = tokio::join!(users.fill(), splitter.split(ShardId(0)));
+    assert_eq!((made.len(), users.total().await), (80, 100 * PRICE));
+}
