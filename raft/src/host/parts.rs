@@ -11,6 +11,7 @@ use super::admit::Admissions;
 use super::balance::Balancer;
 use super::bootstrap::Bootstrap;
 use super::catch_up::CatchUp;
+use super::children::Children;
 use super::cluster_view::ClusterView;
 use super::compact::Compactor;
 use super::config::{Engines, HostConfig};
@@ -49,6 +50,7 @@ use super::retained::Retainer;
 use super::retained_log::LogRetainer;
 use super::scrub::Scrubber;
 use super::silence::Silence;
+use super::splitter::Splitter;
 use super::startup_stores::StartupStores;
 use super::status::StatusReporter;
 use super::upgrade::Upgrades;
@@ -91,6 +93,8 @@ pub(super) struct Parts {
     pub(super) load_reports: Arc<LoadReports>,
     pub(super) placement: Arc<Placement>,
     pub(super) planner: Arc<Planner>,
+    pub(super) splitter: Arc<Splitter>,
+    pub(super) children: Arc<Children>,
     pub(super) removals: Arc<Removals>,
     pub(super) admissions: Arc<Admissions>,
     pub(super) service_access: Arc<ServiceAccess>,
@@ -147,13 +151,16 @@ impl Parts {
         let status = StatusReporter::new(&core, &credentials, &silence);
         let load_reports = LoadReports::new(&core);
         let replacements = Replacements::new(&core, &prober);
+        let compactor = Compactor::new(&core);
         Self {
+            splitter: Splitter::new(&core, &changes),
+            children: Children::new(&core, &groups, &opener, &compactor),
             copy_detector: CopyDetector::new(&core, &prober, &greetings),
             retained_logs: LogRetainer::new(&core, &groups, &retained),
             deleter: ReplicaDeleter::new(
                 &core, &departed, &groups, &repairs, &opener, &purger, &releases,
             ),
-            compactor: Compactor::new(&core),
+            compactor,
             hasher: StateHasher::new(&core),
             heartbeats: Heartbeats::new(&core),
             catch_up: CatchUp::new(&core),

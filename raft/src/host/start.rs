@@ -110,6 +110,9 @@ impl Host {
         self.spawn(Arc::clone(&parts.balancer).run());
         self.spawn(Arc::clone(&parts.placement).run());
         self.spawn(Arc::clone(&parts.planner).run());
+        self.spawn(Arc::clone(&parts.splitter).run());
+        self.spawn(Arc::clone(&parts.children).open());
+        self.spawn(Arc::clone(&parts.children).compact());
         self.spawn(Arc::clone(&parts.deleter).run());
         self.spawn(Arc::clone(&parts.upgrades).run());
         if !parts.core.cluster.seed.is_empty() {

@@ -1,6 +1,5 @@
 //! A shard is split: on all replicas, past one that is away, and under a recovery.
 
-use std::path::Path;
 use std::time::Duration;
 
 use model::format::Format;
@@ -45,11 +44,8 @@ async fn erase(group: &dyn ShardGroup, session: SessionId) -> Result<(), Propose
         .map(drop)
 }
 
-/// Three nodes with one shard, which has a chunk and a record for each half.
-async fn one_shard(seed: u64, rocksdb: Option<&Path>) -> Cluster {
-    let mut cluster = Cluster::new(seed, 3, 1);
-    cluster.rocksdb = rocksdb.map(Path::to_owned);
-    cluster.tuning.log_bytes = 4096;
+/// Starts three nodes with one shard, which gets a chunk and a record for each half.
+async fn one_shard(mut cluster: Cluster) -> Cluster {
     cluster.start_all().await;
     let is_newest = |cluster: &Cluster| {
         NODES
@@ -115,7 +111,9 @@ async fn must_be_split(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_replica_makes_the_child_from_its_own_files_and_then_drops_the_other_keys() {
     let folder = tempfile::tempdir().unwrap();
-    let mut cluster = one_shard(1, Some(folder.path())).await;
+    let mut cluster = Cluster::new(1, 3, 1);
+    cluster.rocksdb = Some(folder.path().to_owned());
+    let mut cluster = one_shard(cluster).await;
     begin(&cluster).await;
     must_be_split(&cluster).await;
     let is_clean = |cluster: &Cluster| {
@@ -141,7 +139,7 @@ async fn each_replica_makes_the_child_from_its_own_files_and_then_drops_the_othe
 
 #[tokio::test(start_paused = true)]
 async fn the_child_has_a_leader_before_an_election_timer_would_run_out() {
-    let mut cluster = one_shard(2, None).await;
+    let mut cluster = one_shard(Cluster::new(2, 3, 1)).await;
     begin(&cluster).await;
     let is_published =
         |cluster: &Cluster| cluster.host(NODES[0]).map().borrow().regions[&region()].shards == 2;
@@ -158,7 +156,9 @@ async fn the_child_has_a_leader_before_an_election_timer_would_run_out() {
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_skips_the_split_gets_the_child_as_a_snapshot_and_votes_in_it() {
-    let mut cluster = one_shard(3, None).await;
+    let mut cluster = Cluster::new(3, 3, 1);
+    cluster.tuning.log_bytes = 4096;
+    let mut cluster = one_shard(cluster).await;
     let [_, dying, away] = NODES;
     cluster.kill(away, CrashKeeps::Nothing).await;
     begin(&cluster).await;
@@ -192,7 +192,7 @@ async fn one_survivor_of_any_step_of_a_split_recovers_both_halves() {
         }),
     ];
     for (seed, (is_full, has_reached)) in (10..).zip(steps) {
-        let mut cluster = one_shard(seed, None).await;
+        let mut cluster = one_shard(Cluster::new(seed, 3, 1)).await;
         cluster.until_passed(Duration::from_secs(5)).await;
         cluster.state_disk(NODES[0]).set_full(is_full);
         begin(&cluster).await;

@@ -268,7 +268,10 @@ impl Failover {
         };
         self.change_region(match request.act {
             RegionAction::Add => {
-                let record = RegionRecord::new(request.region.clone(), request.shards.unwrap_or(DEFAULT_SHARDS));
+                let record = RegionRecord::new(
+                    request.region.clone(),
+                    request.shards.unwrap_or(DEFAULT_SHARDS),
+                );
                 return self
                     .change_phase(
                         PhaseCommand::Add(record, request.nodes.unwrap_or(DEFAULT_NODES)),

@@ -225,12 +225,12 @@ proptest! {
                 prop_assert_eq!(outcomes.remove(usize::from(number < 6)), Outcome::Rejected(Rejection::OtherShard));
             }
             prop_assert_eq!(outcomes, [expected]);
-            let sum = |of: fn(&MemoryState) -> u64| halves.iter().map(|half| of(half)).sum::<u64>() == of(&whole.state);
-            prop_assert!(sum(|state| live_sessions(state, TENANT).unwrap()));
-            prop_assert!(sum(|state| retained_bytes(state, TENANT).unwrap()));
             if let Some(born) = applied.first().and_then(|it| it.child.as_ref()) {
                 child = Some(parent.fork(born));
             }
+            let sum = |of: fn(&MemoryState) -> u64| [&parent].into_iter().chain(&child).map(of).sum::<u64>() == of(&whole.state);
+            prop_assert!(sum(|state| live_sessions(state, TENANT).unwrap()));
+            prop_assert!(sum(|state| retained_bytes(state, TENANT).unwrap()));
         }
         let mut child = child.unwrap_or_else(|| divide(&mut parent, split));
         for half in [&mut parent, &mut child] {
