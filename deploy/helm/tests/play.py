@@ -13,6 +13,7 @@ from pathlib import Path
 
 import act_credentials
 import act_lifecycle
+import act_migration
 import act_rollouts
 import act_sizes
 from control_plane import run
@@ -29,14 +30,20 @@ ACTS: dict[str, Sequence[Scene]] = {
     "old-apply": act_sizes.FROM_THE_OLD_CHART_BY_APPLY,
     "old-helm-apply": act_sizes.FROM_THE_OLD_CHART_BY_HELM_THEN_APPLY,
     "old-unguarded": act_sizes.FROM_THE_OLD_CHART_WITHOUT_GUARDS,
+    "migration": act_migration.SCENES,
     "credentials": act_credentials.SCENES,
     "lifecycle": act_lifecycle.SCENES,
 }
+WITHOUT_MACHINES = {"migration"}
 
 
 def the_control_plane_starts(stage: Stage) -> None:
     """Not a test of the chart."""
     stage.api.start()
+
+
+def the_machines_start(stage: Stage) -> None:
+    """Without them, all pods stay pending."""
     stage.machines.start()
 
 
@@ -57,7 +64,7 @@ def every_write_is_read_back(stage: Stage) -> None:
 def perform(stage: Stage, scenes: Sequence[Scene]) -> list[str]:
     """Plays the scenes, and returns what went wrong beside them."""
     problems: list[str] = []
-    for scene in (the_control_plane_starts, *scenes, every_write_is_read_back):
+    for scene in (the_control_plane_starts, *scenes):
         began = time.monotonic()
         try:
             scene(stage)
@@ -87,7 +94,8 @@ def main() -> int:
     folder.mkdir(parents=True, mode=0o700)
     Path("/run/netns").mkdir(exist_ok=True)
     run("mount", "-t", "tmpfs", "networks", "/run/netns")
-    problems = perform(Stage(pspd, folder), ACTS[act])
+    scenes = ACTS[act] if act in WITHOUT_MACHINES else [the_machines_start, *ACTS[act], every_write_is_read_back]
+    problems = perform(Stage(pspd, folder), scenes)
     print(f"play: {len(problems)} problems; logs are in {folder}")
     return 1 if problems else 0
 

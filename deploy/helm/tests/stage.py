@@ -69,9 +69,9 @@ class Stage:
         """Runs `helm template | kubectl apply`."""
         self.api.kubectl("apply", *flags, "--filename=-", text=self.helm("template", *settings, chart=chart))
 
-    def migrate(self, *flags: str) -> None:
+    def migrate(self, *flags: str, path: str = os.environ["PATH"]) -> None:
         """Runs the chart's script for a StatefulSet of 0.9.0, against this control plane and no other."""
-        variables = [f"KUBECONFIG={self.api.kubeconfig}", f"KUBECACHEDIR={self.api.folder}/kubectl"]
+        variables = [f"KUBECONFIG={self.api.kubeconfig}", f"KUBECACHEDIR={self.api.folder}/kubectl", f"PATH={path}"]
         run("env", *variables, "sh", CHART / "scripts/migrate.sh", NAMESPACE, NAME, *flags)
 
     def pspd_in(self, pod: str, *arguments: str) -> str:

@@ -49,6 +49,24 @@ size:
         string(object.spec.replicas) + ' without a drain. Use helm upgrade, or run scripts/migrate.sh of the chart. ' +
         'To shrink, drain the last node and use kubectl scale'
 
+# A forced apply deletes an object whose update is refused. The garbage collector would then stop all pods.
+deletion:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [apps], apiVersions: [v1], operations: [DELETE], resources: [statefulsets], scope: Namespaced}
+  matchConditions:
+    - name: from-the-old-chart
+      expression: "!has(oldObject.spec.selector.matchExpressions)"
+  validations:
+    - expression: >-
+        request.options.?propagationPolicy.orValue('') == 'Orphan' || has(namespaceObject.metadata.deletionTimestamp)
+      messageExpression: >-
+        'this would stop all nodes. To upgrade from the chart of 0.9.0, run this script of the new chart, and apply ' +
+        'without force: sh scripts/migrate.sh ' + oldObject.metadata.namespace + ' ' + oldObject.metadata.name +
+        '. To uninstall, first run: kubectl -n ' + oldObject.metadata.namespace + ' label statefulset ' +
+        oldObject.metadata.name + ' psp-edge/guard=off'
+
 majority:
   paramKind: {apiVersion: apps/v1, kind: StatefulSet}
   {{- include "psp-edge.podGuard" . | nindent 2 }}

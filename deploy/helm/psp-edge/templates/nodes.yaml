@@ -15,7 +15,7 @@ every kind of apply is refused. Else the first one could reset the number, or be
 {{- $replicas := 0 -}}
 {{- if $isOld -}}
 {{- if not (include "psp-edge.isGuarded" .) -}}
-{{- fail (printf "the StatefulSet %s is from the chart of 0.9.0, so with guards.enabled=false a rollback could remove nodes without a drain. Run this script of the chart, which stops no pod, and upgrade again: sh scripts/migrate.sh %s %s --without-guards" $name .Release.Namespace $name) -}}
+{{- fail (printf "the StatefulSet %s is from the chart of 0.9.0, so with guards.enabled=false a rollback could remove nodes without a drain. Replacing it (--force-replace, kubectl replace) stops all nodes but one, even after the migration. Run this script of the chart, which stops no pod, and upgrade again: sh scripts/migrate.sh %s %s --without-guards" $name .Release.Namespace $name) -}}
 {{- end -}}
 {{- $managers := list -}}
 {{- range $live.metadata.managedFields -}}
