@@ -88,6 +88,15 @@ def a_release_without_guards_is_warned_and_migrated(stage: Stage) -> None:
     stage.api.helm("uninstall", NAME)
 
 
+def an_upgrade_by_helm_leaves_the_release_free_to_uninstall(stage: Stage) -> None:
+    """Only the policy for deletions would refuse that."""
+    install(stage)
+    manifest = stage.helm("upgrade", flags=["--dry-run=server"])
+    assert f"name: size.{NAME}" in manifest
+    assert f"name: deletion.{NAME}" not in manifest
+    stage.api.helm("uninstall", NAME)
+
+
 def a_forced_apply_is_refused(stage: Stage) -> None:
     """It follows an apply that has created the policies."""
     pods = begin(stage)
@@ -181,6 +190,7 @@ def a_deleted_namespace_can_be_emptied(stage: Stage) -> None:
 
 SCENES = [
     a_release_without_guards_is_warned_and_migrated,
+    an_upgrade_by_helm_leaves_the_release_free_to_uninstall,
     a_forced_apply_is_refused,
     the_old_chart_cannot_record_its_number_again,
     a_migration_resumes_without_a_statefulset,

@@ -153,6 +153,8 @@ impl Bootstrap {
             .iter()
             .filter(|opened| is_unused(&opened.replica.parts.log))
             .map(|opened| opened.replica.parts.group)
+            // The first state of a split's child comes from its parent.
+            .filter(|group| self.cluster.map().origin_of(*group).is_none())
             .filter(|group| {
                 preferred_leader(*group, &self.first_voters(*group)) == Some(self.node.me)
             })

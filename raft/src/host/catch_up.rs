@@ -66,10 +66,16 @@ impl CatchUp {
                 _ => return true,
             }
         }
-        let mut replicas = led
-            .iter()
-            .filter_map(|group| self.replicas.open_replica(*group));
-        let is_behind = replicas.any(|opened| {
+        let map = self.cluster.map();
+        let is_behind = led.iter().any(|group| {
+            let Some(opened) = self.replicas.open_replica(*group) else {
+                // A child that was split off while this node was away is opened only when its leader calls.
+                let is_listed = map
+                    .replicas
+                    .get(group)
+                    .is_some_and(|nodes| nodes.contains(&self.node.me));
+                return is_listed && map.origin_of(*group).is_some();
+            };
             let replica = &opened.replica;
             replica.is_in_service() && replica.staleness().is_none_or(|age| age > MAX_AGE)
         });

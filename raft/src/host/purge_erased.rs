@@ -27,6 +27,7 @@ use parking_lot::Mutex;
 use storage::log::LogEngine;
 use tokio::time::Instant;
 
+use super::cluster_view::ClusterView;
 use super::core_parts::Core;
 use super::departures::Departures;
 use super::disks::Disks;
@@ -45,6 +46,9 @@ use crate::node_files::PurgedErasures;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How many times as long as a pass a node rests after it.
 const REST_FACTOR: u32 = 4;
+/// After this time without a split, the keys of other halves are removed.
+const SPLITS_PAUSE: Duration = Duration::from_secs(3);
+
 /// How long it may take until no group has entries in the log's old files.
 const LOG_TIMEOUT: Duration = Duration::from_mins(2);
 /// Between two checks of these files.
@@ -54,6 +58,7 @@ const LOG_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) struct ErasurePurger {
     node: Arc<LocalNode>,
     lifecycle: Arc<Lifecycle>,
+    cluster: Arc<ClusterView>,
     disks: Arc<Disks>,
     replicas: Arc<Replicas>,
     departures: Arc<Departures>,
@@ -74,6 +79,7 @@ impl ErasurePurger {
         Arc::new(Self {
             node: Arc::clone(&core.node),
             lifecycle: Arc::clone(&core.lifecycle),
+            cluster: Arc::clone(&core.cluster),
             disks: Arc::clone(&core.disks),
             replicas: Arc::clone(&core.replicas),
             departures: Arc::clone(departures),
@@ -162,11 +168,26 @@ impl ErasurePurger {
     pub(super) async fn run(self: Arc<Self>) {
         self.load().await;
         let (passes, waits) = metrics::erasures();
-        let mut rest = CHECK_INTERVAL;
+        let (mut rest, mut splits_until) = (CHECK_INTERVAL, Instant::now());
         while self.lifecycle.pause(rest).await {
             rest = CHECK_INTERVAL;
             let mut due = self.replicas.open_replicas();
             due.retain(|opened| erasures(opened) > self.purged_up_to(opened));
+            if self
+                .cluster
+                .map()
+                .regions
+                .get(&self.node.region)
+                .is_some_and(|region| region.splits.under_way.is_some())
+            {
+                splits_until = Instant::now() + SPLITS_PAUSE;
+            }
+            // A pass takes snapshots of all groups, so splits that follow each other share one.
+            if Instant::now() < splits_until {
+                due.retain(|opened| {
+                    head(opened).is_some_and(|head| head.split.erasure != head.erasures)
+                });
+            }
             let is_idle = due.is_empty() && !self.departures.is_purge_requested();
             waits.set(if is_idle { 0.0 } else { 1.0 });
             if is_idle {
@@ -281,11 +302,13 @@ impl ErasurePurger {
 
 /// The number of a group's erasures, as far as they are applied here.
 fn erasures(opened: &OpenReplica) -> u64 {
+    head(opened).map_or(0, |head| head.erasures)
+}
+
+/// The head of a shard. `None` also if the replica is closed or damaged: it is rebuilt first.
+fn head(opened: &OpenReplica) -> Option<ShardHead> {
     let OpenReplicaKind::Shard(_) = &opened.kind else {
-        return 0;
+        return None;
     };
-    let view = view_of(&opened.replica).ok();
-    // A replica that is closed or damaged is rebuilt first.
-    let head = view.and_then(|view| ShardHead::load(&view).ok());
-    head.map_or(0, |head| head.erasures)
+    ShardHead::load(&view_of(&opened.replica).ok()?).ok()
 }

@@ -96,24 +96,34 @@ impl Splitter {
         };
         let state = || SplitState::load(&shard.view().ok()?).ok();
         let before = state();
+        let proposer = &shard.proposer;
+        let propose = |step| async move {
+            let outcome =
+                proposer.propose(Some(Command::Split(step)), Instant::now() + STEP_TIMEOUT);
+            matches!(outcome.await, Ok(Some(Outcome::Done { .. })))
+        };
         match before
             .as_ref()
             .and_then(|own| next_step(progress, half, own))
         {
-            Some(Step::Propose(step)) => {
-                let deadline = Instant::now() + STEP_TIMEOUT;
-                let outcome = shard
-                    .proposer
-                    .propose(Some(Command::Split(step)), deadline)
-                    .await;
-                matches!(outcome, Ok(Some(Outcome::Done { .. }))) && state() != before
-            }
+            Some(Step::Propose(step)) => propose(step).await && state() != before,
             Some(Step::Report(command)) => {
-                let reported = self
-                    .meta_changes
-                    .propose(MetaCommand::Split(self.node.region, command));
-                if let Err(error) = reported.await {
-                    tracing::warn!(%group, %error, "a step of a split was not reported");
+                let mut maps = self.cluster.subscribe();
+                // The meta group's leader may die between its commit and its answer.
+                let reported = tokio::select! {
+                    biased;
+                    reported = self.meta_changes.propose(MetaCommand::Split(self.node.region, command)) => reported,
+                    _ = maps.wait_for(|map| map.split_of(group) != Some(*progress)) => return true,
+                };
+                match reported {
+                    // Other nodes send their requests to the child from now on, however far this node's map lags.
+                    Ok(_) if command == SplitCommand::Publish(progress.split) => {
+                        propose(SplitStep::Divide(progress.split)).await;
+                    }
+                    Ok(_) => {}
+                    Err(error) => {
+                        tracing::warn!(%group, %error, "a step of a split was not reported");
+                    }
                 }
                 false
             }
@@ -128,7 +138,9 @@ fn next_step(progress: &SplitProgress, half: ShardId, own: &SplitState) -> Optio
     let is_parent = half == split.parent;
     if own.slots == Some(if is_parent { split.kept } else { split.given }) {
         if own.is_pruning() {
-            return Some(Step::Propose(SplitStep::Prune));
+            // The parent keeps the child's rows until the child has committed entries, which a majority has the state for.
+            let may_prune = !is_parent || progress.pruned == Some(split.child);
+            return may_prune.then_some(Step::Propose(SplitStep::Prune));
         }
         return (progress.pruned != Some(half))
             .then_some(Step::Report(SplitCommand::Pruned(split, half)));
@@ -143,4 +155,37 @@ fn next_step(progress: &SplitProgress, half: ShardId, own: &SplitState) -> Optio
     } else {
         Step::Report(SplitCommand::Publish(split))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use model::placement::ShardTable;
+    use model::state::Key;
+
+    use super::*;
+
+    #[test]
+    fn the_parent_prunes_only_after_the_child() {
+        let split = ShardTable::new(1).halve(ShardId(0)).unwrap();
+        let step = |half, slots, pruned| {
+            let own = SplitState {
+                slots: Some(slots),
+                stage: Some(Box::new(Stage::Pruning(Key::Head))),
+                erasure: 0,
+            };
+            next_step(
+                &SplitProgress {
+                    split,
+                    is_published: true,
+                    pruned,
+                },
+                half,
+                &own,
+            )
+        };
+        let prune = Some(Step::Propose(SplitStep::Prune));
+        assert_eq!(step(split.parent, split.kept, None), None);
+        assert_eq!(step(split.child, split.given, None), prune);
+        assert_eq!(step(split.parent, split.kept, Some(split.child)), prune);
+    }
 }

@@ -200,13 +200,44 @@ async fn one_survivor_of_any_step_of_a_split_recovers_both_halves() {
         if is_full {
             cluster.until_passed(Duration::from_millis(300)).await;
         }
-        for node in NODES {
-            cluster.kill(node, CrashKeeps::Everything).await;
+        for node in &NODES[1..] {
+            cluster.kill(*node, CrashKeeps::Everything).await;
         }
+        cluster.stop(NODES[0]).await;
         cluster.state_disk(NODES[0]).set_full(false);
         assert_eq!(cluster.recover(NODES[0], true).unwrap().lost_ids, []);
         cluster.start(NODES[0]).await.unwrap();
         must_be_split(&cluster).await;
         cluster.stop_all().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recovery_divides_a_parent_that_has_missed_a_split_of_the_meta_group() {
+    let mut cluster = one_shard(Cluster::new(20, 3, 1)).await;
+    let [with_meta, lost, with_parent] = NODES;
+    cluster.until_passed(Duration::from_secs(5)).await;
+    cluster.stop(with_parent).await;
+    begin(&cluster).await;
+    must_be_split(&cluster).await;
+    for node in [lost, with_meta] {
+        cluster.stop(node).await;
+    }
+    let disk = std::sync::Arc::new(cluster.log_disk(with_meta).clone());
+    let (log, _) = storage::log::LogEngine::open(disk, cluster.tuning.log.clone()).unwrap();
+    for raw in [shard(0).to_raw(), shard(1).to_raw()] {
+        cluster.state_disk(with_meta).remove_group(raw);
+        log.remove_group(raw, Box::new(Result::unwrap));
+    }
+    log.close().unwrap();
+    assert_eq!(
+        cluster
+            .recover_with(with_parent, &[with_meta], true)
+            .unwrap()
+            .lost_ids,
+        []
+    );
+    cluster.start(with_parent).await.unwrap();
+    must_be_split(&cluster).await;
+    cluster.stop_all().await;
 }

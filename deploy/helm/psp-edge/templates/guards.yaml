@@ -14,7 +14,8 @@ change of a parameter again once no binding has named its kind (kubernetes/kuber
 {{- $nodesExist := lookup "apps/v1" "StatefulSet" $namespace $name }}
 {{- $isAnyHook := false }}
 
-{{- range $guard, $spec := include "psp-edge.guards" . | fromYaml }}
+{{- /* Helm's own upgrade is not refused, so it needs no guard against force, which would also refuse `helm uninstall`. */}}
+{{- range $guard, $spec := omit (include "psp-edge.guards" . | fromYaml) (ternary "" "deletion" (empty $nodesExist)) }}
 {{- $global := printf "%s.%s.%s" $guard $name $namespace }}
 {{- $binding := dict "policyName" $global "validationActions" (list "Deny") }}
 {{- with $spec.paramKind }}

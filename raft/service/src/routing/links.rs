@@ -26,7 +26,7 @@ impl Links {
     }
 
     /// The table of a region in which a session may live. "Not found" if there is no such region.
-    pub(super) fn table_for(
+    pub(crate) fn table_for(
         &self,
         session: SessionId,
         home: RegionId,

@@ -144,7 +144,7 @@ impl<'a> Found<'a> {
 }
 
 /// Changes the log, and waits until that is durable.
-fn durably(change: impl FnOnce(Callback)) -> io::Result<()> {
+pub(super) fn durably(change: impl FnOnce(Callback)) -> io::Result<()> {
     let (written, result) = mpsc::channel();
     change(Box::new(move |result| drop(written.send(result))));
     result

@@ -7,12 +7,12 @@ use model::codec;
 use model::format::Format;
 use model::id::GroupId;
 use model::meta::{MetaCommand, MetaState, SplitCommand};
-use model::placement::SlotRange;
+use model::placement::{ShardTable, SlotRange};
 use model::shard::ShardHead;
 use model::state::{Key, StateError, StateWrite as _};
 
 use super::RecoveryError;
-use super::replica::{Found, applied, each_entry, examine, next, of_state};
+use super::replica::{Found, applied, durably, each_entry, examine, next, of_state};
 use crate::entries::{Effects, apply_entry};
 use crate::fork::{BIRTH, first_state};
 use crate::message;
@@ -26,16 +26,30 @@ fn slots_in_table(meta: &MetaState, group: GroupId) -> Option<SlotRange> {
     meta.regions.get(&region)?.table().slots_since_split(shard)
 }
 
-/// The commands for a split that a parent has made, and the survivors' meta group lacks.
+/// The commands for a split that a parent has made and the survivors' meta group lacks, or the other way round.
 pub(super) fn missed_by_meta(meta: &MetaState, all: &[Found<'_>]) -> Vec<MetaCommand> {
     let missed = all.iter().find_map(|found| {
         let GroupId::Shard(region, shard) = found.group else {
             return None;
         };
-        let split = meta.regions.get(&region)?.table().halve(shard)?;
-        let steps = [SplitCommand::Begin(split), SplitCommand::Publish(split)];
-        (found.slots == Some(split.kept))
-            .then(|| steps.map(|step| MetaCommand::Split(region, step)))
+        let table = meta.regions.get(&region)?.table();
+        let next = table
+            .halve(shard)
+            .filter(|next| found.slots == Some(next.kept));
+        let slots = found
+            .slots
+            .unwrap_or_else(|| ShardTable::new(table.founded()).slots(shard));
+        let last = table
+            .history(shard)
+            .pop()
+            .filter(|last| found.last.is_some() && last.whole() == slots);
+        let steps = next.map(|next| vec![SplitCommand::Begin(next), SplitCommand::Publish(next)]);
+        let steps = steps.or_else(|| last.map(|last| vec![SplitCommand::Resume(last)]))?;
+        Some(
+            steps
+                .into_iter()
+                .map(move |step| MetaCommand::Split(region, step)),
+        )
     });
     missed.into_iter().flatten().collect()
 }
@@ -92,6 +106,7 @@ pub(super) fn fork(parent: &Found<'_>, child: GroupId) -> Result<bool, RecoveryE
     let (group, engines) = (parent.group, &parent.survivor.engines);
     let damaged = |error: StateError| of_state(group, &error);
     // An empty replica would keep the child from being made.
+    durably(|done| parent.survivor.log.remove_group(child.to_raw(), done))?;
     engines
         .state
         .remove_group(&engines.groups, child.to_raw())

@@ -47,6 +47,8 @@ pub enum SplitCommand {
     Publish(Split),
     /// Notes that this half has dropped the other's rows. The second one ends the split.
     Pruned(Split, ShardId),
+    /// Has a split that the table has be made again, because a recovery has found its parent undivided.
+    Resume(Split),
 }
 
 impl RegionRecord {
@@ -176,7 +178,22 @@ impl MetaState {
                     splits.under_way = None;
                 }
             }
-            (SplitCommand::Begin(_) | SplitCommand::Publish(_) | SplitCommand::Pruned(..), _) => {}
+            (SplitCommand::Resume(split), under_way @ None)
+                if table.origin(split.child) == Some(split) =>
+            {
+                *under_way = Some(SplitProgress {
+                    split,
+                    is_published: true,
+                    pruned: None,
+                });
+            }
+            (
+                SplitCommand::Begin(_)
+                | SplitCommand::Publish(_)
+                | SplitCommand::Pruned(..)
+                | SplitCommand::Resume(_),
+                _,
+            ) => {}
         }
         Ok(Ok(MetaOutcome::Done))
     }

@@ -1,4 +1,4 @@
-//! A shard's state machine. A log entry is a batch of commands, which [`apply`] carries out in order.
+//! A shard's state machine. A log entry is a batch of commands, which [`apply()`] carries out in order.
 //!
 //! The input is a [`ShardEntry`] from the log. The result is one [`Outcome`] for each command, in order, and the
 //! [`Event`]s for watches. `apply` reads nothing but the state: no clock, no randomness, no configuration.
@@ -6,6 +6,7 @@
 //! | file | commands and content |
 //! |---|---|
 //! | `write.rs`, `rename.rs` | `Create`, `Update`, `Touch`, `Rename`, `Delete` |
+//! | `apply.rs` | passes each command of an entry to its code |
 //! | `head.rs` | log time, counters and cancelled writes |
 //! | `equal_versions.rs` | the versions that have one content |
 //! | `sharing/` | `Share`: locks, site tables, answers and placeholders; the guards of writes |
@@ -52,6 +53,7 @@ mod active_tenants;
 mod activity;
 mod alerts;
 mod api_keys;
+mod apply;
 mod audit;
 mod billing;
 mod blind_index;
@@ -107,6 +109,7 @@ pub use activations::{Activation, unbooked_activations};
 pub use activity::ActivityUpdate;
 pub use alerts::{AlertCheck, AlertKind, AlertSchedule, due_alerts};
 pub use api_keys::{KeyCommand, KeyCounts, expiring_keys, session_key_count};
+pub use apply::{Applied, apply};
 pub use audit::{
     AuditEvent, AuditRecord, MAX_AUDIT_RECORDS, audit_head, audit_records, removed_audit_records,
 };
@@ -174,15 +177,11 @@ pub use versions::{
 };
 pub use write::earlier_outcome;
 
-use std::collections::BTreeSet;
-
 use bincode::{Decode, Encode};
 
 use crate::calendar::Month;
 use crate::codec::Blob;
-use crate::format::Format;
-use crate::id::{ChunkId, RegionId, RequestId, SessionId, SessionKey, TenantId, Version};
-use crate::state::{StateError, StateWithFormat, StateWrite};
+use crate::id::{ChunkId, RegionId, RequestId, SessionId, TenantId, Version};
 use crate::tagged::Added;
 use crate::tenant::{Actor, Policy};
 use crate::time::UnixMillis;
@@ -374,131 +373,4 @@ pub enum Command {
     ExpandDelta(ExpandDelta),
     /// A step of a split. It is applied after the other commands of its entry. Since format 15.
     Split(split::SplitStep),
-}
-
-/// The results of one log entry.
-#[derive(Debug, Default)]
-pub struct Applied {
-    /// One for each command, in order.
-    pub outcomes: Vec<Outcome>,
-    /// In the order in which they happened.
-    pub events: Vec<Event>,
-    /// The tenants whose ledgers in this shard may have new events for the usage sink.
-    pub active_tenants: BTreeSet<TenantId>,
-    /// The new shard, if the entry has split this one. Its state must be made before the next entry is applied.
-    pub child: Option<split::Child>,
-}
-
-/// Applies one log entry. The same state and entry give the same state, outcomes and events on every replica.
-///
-/// # Errors
-/// Only when the state cannot be read. The caller must then discard all changes of the entry.
-pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied, StateError> {
-    let format = Format::of_apply_version(entry.apply_version);
-    let state = &mut StateWithFormat { state, format };
-    let head = head::advance(state, entry.log_time)?;
-    let now = head.log_time;
-    let mut own = split::OwnState::new(state, &head.split);
-    let mut applied = apply_commands(&mut own, &entry.commands, head)?;
-    own.finish()?;
-    for (command, outcome) in entry.commands.iter().zip(&mut applied.outcomes) {
-        if let Command::Split(step) = command {
-            *outcome = step.apply(state, now, &mut applied.child)?;
-        }
-    }
-    Ok(applied)
-}
-
-fn apply_commands(
-    state: &mut impl StateWrite,
-    commands: &[Command],
-    mut before: ShardHead,
-) -> Result<Applied, StateError> {
-    let now = before.log_time;
-    let mut applied = Applied::default();
-    let mut totals = write_totals::WriteTotals::default();
-    for command in commands {
-        if !matches!(command, Command::Update { .. } | Command::Touch(_)) {
-            totals.store(state)?;
-        }
-        let outcome = match command {
-            _ if before.split.refuses(command) => Outcome::Rejected(Rejection::OtherShard),
-            Command::Split(_) => Outcome::Done { changed: 0 },
-            Command::Create { .. }
-            | Command::Undelete { .. }
-            | Command::Restore(..)
-            | Command::Move(.., MoveStep::Stage(_))
-                if *before.is_sealed =>
-            {
-                Outcome::Rejected(Rejection::Sealed)
-            }
-            Command::Create { .. }
-            | Command::Update { .. }
-            | Command::Touch(_)
-            | Command::Rename(_)
-            | Command::Delete { .. } => {
-                write::apply(state, command, &before, &mut totals, &mut applied.events)?
-            }
-            Command::PutChunk {
-                tenant,
-                chunk,
-                data,
-            } => chunk::put(state, *tenant, *chunk, data, now)?,
-            Command::Share(share) => share.apply(state, now, &mut applied.events)?,
-            Command::StoreActivity(updates) => activity::store(state, updates)?,
-            Command::ExpandDelta(expand) => expand.apply(state, now)?,
-            Command::Sweep => sweep::apply(state, now, false, &mut applied.events)?,
-            Command::Activate { tenant, session } => {
-                activations::activate(state, SessionKey::new(*tenant, *session), now)?
-            }
-            Command::Book(_)
-            | Command::Billing(_)
-            | Command::Correct { .. }
-            | Command::GrantCalls(_)
-            | Command::ApiKey(_)
-            | Command::ReportCalls(_)
-            | Command::SinkAcknowledged { .. }
-            | Command::TenantKey(..)
-            | Command::Relay(..)
-            | Command::Audit(..)
-            | Command::Name(..) => records::apply(state, command, now)?,
-            Command::Records(_) => {
-                let outcome = records::apply(state, command, now)?;
-                before.cancelled = ShardHead::load(state)?.cancelled;
-                outcome
-            }
-            Command::DropBooked(rows) => activations::drop_booked(state, rows),
-            Command::Move(tenant, session, step) => step.apply(
-                state,
-                SessionKey::new(*tenant, *session),
-                now,
-                &mut applied.events,
-            )?,
-            Command::RewrapKeys(keys) => encryption_keys::rewrap(state, keys)?,
-            Command::Erase(tenant, what) => what.apply(state, *tenant, now, &mut applied.events)?,
-            Command::Undelete {
-                tenant,
-                session,
-                policy,
-                ..
-            } => {
-                let key = SessionKey::new(*tenant, *session);
-                erase::undelete(state, key, *policy, now, &mut applied.events)?
-            }
-            Command::Restore(tenant, session, home, arrival) => {
-                let key = SessionKey::new(*tenant, *session);
-                erase::restore(state, key, *home, arrival, now, &mut applied.events)?
-            }
-            Command::Replicate(step) => step.apply(state, now, &mut applied.events)?,
-            Command::TrimRetained { tenant, budget } => retained::trim(state, *tenant, *budget)?,
-            Command::DropChunks { tenant, chunks } => {
-                chunk::remove_unreferenced(state, *tenant, chunks)?
-            }
-        };
-        session_events::outbox::record(state, command, &outcome, now)?;
-        command.add_active_tenants(&mut applied.active_tenants);
-        applied.outcomes.push(outcome);
-    }
-    totals.store(state)?;
-    Ok(applied)
 }

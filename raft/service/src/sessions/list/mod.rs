@@ -27,6 +27,7 @@ use interface::{Cursor, Failure, ListReply, ListRequest, ListedSession, RunPermi
 use model::format::Format;
 use model::id::{GroupId, SessionId, TenantId};
 use model::limits::MAX_LIST;
+use model::placement::ShardTable;
 use model::scope::KeyScope;
 use model::shard::{self, IndexToken, ShardHead};
 use tokio::time::Instant;
@@ -43,7 +44,7 @@ use crate::regions::replication::Replication;
 use crate::regions::states::Regions;
 use crate::regions::successors::Successors;
 use crate::routing::deadline::{deadline_in, time_left};
-use crate::routing::links::{Links, group_in_region};
+use crate::routing::links::Links;
 use crate::routing::retry::with_present_tables;
 use crate::routing::router::Router;
 use crate::routing::shards::Shard;
@@ -174,7 +175,11 @@ impl Lists {
         deadline: Instant,
     ) -> Result<ListReply, TryError> {
         let filtered = request.is_filtered();
-        let begin = |after: Cursor| group_in_region(links, after.session, after.region);
+        // The table may have got its first split since `groups` was made.
+        let begin = |after: Cursor| {
+            let founded = links.table_for(after.session, after.region)?.founded();
+            Ok::<_, TryError>(ShardTable::new(founded).group_of(after.session, after.region))
+        };
         let first = request.after.map(begin);
         let first = first.transpose()?;
         let mut page = ListReply {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::ownership::{slot_of_key, slot_of_row};
 use super::{SplitState, Stage, counts};
 use crate::format::Format;
+use crate::id::{RegionId, SessionId, Slot};
 use crate::placement::SlotRange;
 use crate::state::{Key, StateError, StateRead, StateWrite};
 
@@ -47,24 +48,47 @@ fn scan_own(
     from: &Key,
     limit: usize,
 ) -> Result<Vec<(Key, Bytes)>, StateError> {
-    let (mut own, mut last, mut asked) = (Vec::new(), None, limit);
+    let (mut own, mut from, mut seen, mut asked) = (Vec::new(), *from, None, limit);
     while own.len() < limit {
-        let rows = state.scan(last.as_ref().unwrap_or(from), asked)?;
-        let is_last_page = rows.len() < asked;
-        let seen = last;
+        let rows = state.scan(&from, asked)?;
+        let (is_last_page, last) = (rows.len() < asked, rows.last().map(|(key, _)| *key));
         for (key, value) in rows.into_iter().filter(|(key, _)| Some(*key) != seen) {
-            last = Some(key);
             if slot_of_row(&key, &value)?.is_none_or(|slot| slots.contains(slot)) {
                 own.push((key, value));
             }
         }
-        if is_last_page {
+        let Some(last) = last.filter(|_| !is_last_page) else {
             break;
-        }
-        asked = limit.max(SKIPPING_ROWS);
+        };
+        from = skip_foreign(last, slots).unwrap_or(last);
+        (seen, asked) = (Some(last), limit.max(SKIPPING_ROWS));
     }
     own.truncate(limit);
     Ok(own)
+}
+
+/// The first key after a foreign one that can be in these slots, for the kinds that have long runs of foreign ids.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the others are read page by page"
+)]
+fn skip_foreign(key: Key, slots: SlotRange) -> Option<Key> {
+    let next = |id: SessionId| {
+        let has_passed = id.slot().get() >= slots.end;
+        let region = RegionId::new(id.birth_region().get().saturating_add(has_passed.into()))?;
+        let [high, middle, low, ..] =
+            *SessionId::new(region, Slot::wrapping(slots.first), [0; 16]).as_bytes();
+        Some(SessionId::from_bytes([
+            high, middle, low, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
+        ]))
+    };
+    match key {
+        _ if !is_foreign(slots, &key) => None,
+        Key::Session(tenant, id) => Some(Key::Session(tenant, next(id)?)),
+        Key::WrappedKey(tenant, id) => Some(Key::WrappedKey(tenant, next(id)?)),
+        Key::IndexToken(tenant, token, id) => Some(Key::IndexToken(tenant, token, next(id)?)),
+        _ => None,
+    }
 }
 
 /// The state while the commands of an entry are applied. Rows of other slots are missing in it. Before a split, it keeps

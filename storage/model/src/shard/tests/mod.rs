@@ -35,11 +35,12 @@ use bytes::Bytes;
 
 use super::*;
 use crate::codec;
+use crate::format::Format;
 use crate::id::{RegionId, SessionKey, Slot};
 use crate::limits::{
     CHUNK_TTL, IDEMPOTENCY_TTL, MAX_REMEMBERED_REQUESTS, PURGE_AFTER, TOMBSTONE_TTL,
 };
-use crate::state::{self, Key, StateRead};
+use crate::state::{self, Key, StateError, StateRead, StateWrite};
 use crate::testing::MemoryState;
 
 const TENANT: TenantId = TenantId::DEFAULT;

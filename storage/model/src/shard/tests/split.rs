@@ -360,3 +360,71 @@ fn a_child_s_position_in_another_region_is_that_of_its_parent_at_the_split() {
     let progress = FeedProgress::load(&here.state, region, split.child).unwrap();
     assert_eq!((progress.round, progress.received_upto), (2, 7));
 }
+
+/// Counts the rows that scans return.
+struct Counting(MemoryState, std::cell::Cell<usize>);
+
+impl StateRead for Counting {
+    fn get(&self, key: &Key) -> Result<Option<Bytes>, StateError> {
+        self.0.get(key)
+    }
+
+    fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
+        let rows = self.0.scan(from, limit)?;
+        self.1.set(self.1.get().saturating_add(rows.len()));
+        Ok(rows)
+    }
+}
+
+#[test]
+fn a_scan_does_not_read_all_sessions_of_the_other_half() {
+    let key = |region, slot| {
+        Key::Session(
+            TENANT,
+            SessionId::new(
+                RegionId::new(region).unwrap(),
+                Slot::wrapping(slot),
+                [1; 16],
+            ),
+        )
+    };
+    let keys = [1, 2]
+        .into_iter()
+        .flat_map(|region| (0..5000).map(move |slot| key(region, slot)));
+    let state = Counting(
+        MemoryState(keys.map(|key| (key, Bytes::new())).collect()),
+        0.into(),
+    );
+    let view = OwnView {
+        state,
+        slots: SlotRange {
+            first: 3000,
+            end: 3001,
+        },
+    };
+    let rows = view
+        .scan(&Key::Session(TENANT, SessionId::FIRST), 3)
+        .unwrap();
+    assert_eq!(
+        rows,
+        [key(1, 3000), key(2, 3000)].map(|key| (key, Bytes::new()))
+    );
+    assert!(view.state.1.get() < 500, "{}", view.state.1.get());
+}
+
+#[test]
+fn the_bytes_of_a_split_stay() {
+    let (mut state, split) = (MemoryState::default(), split_at(6));
+    let command = codec::encode(&Command::Split(SplitStep::Divide(split)));
+    assert_eq!(
+        hex::encode(command),
+        "06 20 01 0001 0006 06fb0040".replace(' ', "")
+    );
+    divide(&mut state, split);
+    finish(&mut state, SplitStep::Prune);
+    let head = state.get(&Key::Head).unwrap().unwrap();
+    assert_eq!(
+        hex::encode(head),
+        "06 ff 01010006 0200 0301 00 00 01 00".replace(' ', "")
+    );
+}
