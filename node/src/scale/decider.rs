@@ -199,10 +199,16 @@ impl Decider {
             fault: fault(step.as_ref(), survey.nodes.fault.as_ref()),
             ..survey.nodes.clone()
         };
+        let mut policy = self.policy;
+        if self.config.max_nodes.is_none() && nodes.may_split {
+            // Shards that split by themselves are no bound, and nobody has agreed to pay for more nodes than these. Those
+            // that an operator has added stay while they are needed.
+            policy.max_nodes = nodes.count.max(survey.founded_shards.into());
+        }
         let now = self.began.elapsed();
         during(
             step,
-            decide_nodes(&self.policy, &nodes, &mut self.nodes.pace, now),
+            decide_nodes(&policy, &nodes, &mut self.nodes.pace, now),
         )
     }
 

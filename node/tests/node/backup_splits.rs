@@ -51,7 +51,7 @@ impl Sessions {
         let ids = clients.create_many(&key, SESSIONS).await;
         for id in &ids[SESSIONS - LARGE..] {
             let noise: Vec<u8> = (0..500_000).map(|_| rand::random()).collect();
-            let body = json!({"extra": hex::encode(noise)});
+            let body = json!({"name": "large", "extra": hex::encode(noise)});
             let path = format!("sessions/{id}");
             ok(clients.ask(0, &key, Method::PUT, &path, body).await);
         }

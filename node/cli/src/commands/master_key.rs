@@ -38,9 +38,8 @@ pub(super) fn add(file: &Path, output: Option<Output>) -> Result<(), Problem> {
 
 /// The status of each node that stores sessions, by its id, and the number of shards.
 async fn gather(servers: &Http) -> Result<(BTreeMap<u64, MasterKeyStatus>, u64), Problem> {
-    let (mut found, mut shards) = (BTreeMap::new(), 0);
-    for report in reports(servers).await? {
-        shards = report.regions.iter().map(|it| u64::from(it.shards)).sum();
+    let (mut found, all) = (BTreeMap::new(), reports(servers).await?);
+    for report in &all {
         for node in &report.nodes {
             if found.contains_key(&node.id) || node.admin.is_empty() || node.role == EDGE {
                 continue;
@@ -52,7 +51,16 @@ async fn gather(servers: &Http) -> Result<(BTreeMap<u64, MasterKeyStatus>, u64),
             found.insert(node.id, status);
         }
     }
-    Ok((found, shards))
+    Ok((found, most_shards(&all)))
+}
+
+/// The number of shards in all regions. A node that lags knows of fewer.
+fn most_shards(all: &[model::status::ClusterStatus]) -> u64 {
+    let counts = all.iter().map(|report| {
+        let regions = report.regions.iter();
+        regions.map(|it| u64::from(it.shards)).sum::<u64>()
+    });
+    counts.max().unwrap_or(0)
 }
 
 /// The newest key that all nodes have, and the nodes that lack the newest one of all.
@@ -185,7 +193,11 @@ pub(super) async fn rotate(
             // The disks must not have anything under the older keys any more.
             let gone = !nodes.values().any(|it| it.leftovers);
             if used && gone && led == shards && under.keys().all(|wrapped| *wrapped == key) {
-                break under.get(&key).copied().unwrap_or(0);
+                // A shard that a split has added meanwhile may have been counted in the place of one without a leader.
+                let later = reports(servers).await;
+                if later.is_ok_and(|later| most_shards(&later) == shards) {
+                    break under.get(&key).copied().unwrap_or(0);
+                }
             }
         }
         tokio::time::sleep(POLL_INTERVAL).await;

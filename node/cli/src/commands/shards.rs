@@ -1,5 +1,7 @@
 //! `pspd cluster shards`: asks for more shards, and with `--wait` follows the splits.
 
+use std::time::Duration;
+
 use api::admin::{ShardsChanged, ShardsInput};
 use client::{send, storage_nodes, typed};
 use environment::exit::{Exit, Problem};
@@ -14,6 +16,8 @@ use super::{Context, output};
 
 /// Path that sets the wanted number of shards.
 const SHARDS: &str = "/admin/v1/regions/shards";
+/// How long a node may show a lower wanted number after another has shown the new one. It may just have restarted.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sets the wanted number of a region's shards.
 pub(super) async fn set(context: &Context, input: &ShardsInput, wait: bool) -> Result<(), Problem> {
@@ -77,7 +81,8 @@ async fn follow(
 ) -> Result<u16, Problem> {
     let name = &asked.region;
     let (mut heard, mut grown, mut shards) = (Instant::now(), Instant::now(), asked.shards);
-    let mut shown = None;
+    let mut shown: Option<String> = None;
+    let mut unwanted_since: Option<Instant> = None;
     progress::say(&format!("waiting for the splits of region {name}"));
     loop {
         let status = poll.status().await;
@@ -85,7 +90,7 @@ async fn follow(
         match region.map(|region| region.map(|it| (stage(&it, asked.wanted_shards), it))) {
             Ok(Some((Stage::Done, region))) => return Ok(region.shards),
             Ok(Some((Stage::Underway, region))) => {
-                heard = Instant::now();
+                (heard, unwanted_since) = (Instant::now(), None);
                 if region.shards > shards {
                     (grown, shards) = (heard, region.shards);
                 }
@@ -95,17 +100,21 @@ async fn follow(
                     shown = Some(text);
                 }
             }
-            Ok(_) if shown.is_some() || heard.elapsed() > SILENCE_TIMEOUT => {
-                let text = format!(
-                    "region {name} no longer wants {} shards: the change was canceled",
-                    asked.wanted_shards
-                );
-                return Err(Problem::new(Exit::Failed, text));
+            Ok(_) => {
+                heard = Instant::now();
+                let waited = unwanted_since.get_or_insert(heard).elapsed();
+                if waited > SILENCE_TIMEOUT || (shown.is_some() && waited > CATCH_UP_TIMEOUT) {
+                    let text = format!(
+                        "region {name} no longer wants {} shards: the change was canceled",
+                        asked.wanted_shards
+                    );
+                    return Err(Problem::new(Exit::Failed, text));
+                }
             }
             Err(problem) if heard.elapsed() > SILENCE_TIMEOUT => {
                 return Err(gave_up("no node has answered for a minute").because(problem));
             }
-            Ok(_) | Err(_) => {}
+            Err(_) => {}
         }
         if deadline.is_none() && grown.elapsed() > WAIT_TIMEOUT {
             return Err(gave_up(&format!(

@@ -81,8 +81,13 @@ impl Bench {
     }
 
     fn with_edges(max_edges: u32) -> Self {
+        Self::with_bounds(None, max_edges)
+    }
+
+    fn with_bounds(max_nodes: Option<u32>, max_edges: u32) -> Self {
         let config = ScaleConfig {
             provider: environment::config::ProviderKind::Exec,
+            max_nodes,
             max_edges,
             ..ScaleConfig::default()
         };
@@ -227,12 +232,25 @@ async fn a_silent_drained_node_keeps_its_disk_while_another_one_is_silent() {
 async fn a_step_beyond_the_shards_asks_for_more_and_lowers_no_wanted_number() {
     let mut status = region(3);
     (status.shards, status.regions[0].founded_shards) = (3, 3);
-    assert_eq!(Bench::new().run(&status, HIGH, 300).await, NONE);
+    let bench = || Bench::with_bounds(Some(12), 0);
+    assert_eq!(bench().run(&status, HIGH, 300).await, NONE);
     status.format = Format::SPLITS.0;
-    assert_eq!(
-        Bench::new().run(&status, HIGH, 300).await,
-        ["split 6", "grow 5"]
-    );
+    assert_eq!(bench().run(&status, HIGH, 300).await, ["split 6", "grow 5"]);
     status.regions[0].wanted_shards = 24;
-    assert_eq!(Bench::new().run(&status, HIGH, 300).await, ["grow 5"]);
+    assert_eq!(bench().run(&status, HIGH, 300).await, ["grow 5"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_max_nodes_splits_order_no_further_node_and_none_is_taken_away() {
+    let split = |nodes| {
+        let mut status = region(nodes);
+        (status.format, status.regions[0].founded_shards) = (Format::SPLITS.0, 4);
+        status
+    };
+    assert_eq!(Bench::new().run(&split(3), HIGH, 300).await, ["grow 4"]);
+    for nodes in [4, 6] {
+        let mut bench = Bench::new();
+        assert_eq!(bench.run(&split(nodes), HIGH, 900).await, NONE);
+        assert!(bench.nodes().reason.ends_with("(scale.max_nodes)"));
+    }
 }

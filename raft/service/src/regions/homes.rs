@@ -18,6 +18,7 @@ use interface::{NameState, Refused};
 use model::id::{GroupId, RegionId, SessionId, SessionKey, Slot};
 use model::lru::Lru;
 use model::shard::{Live, Location, Record, SessionTransfer};
+use model::state::StateError;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -126,10 +127,16 @@ impl Homes {
             && self.home_cache.of(session).is_none()
             && let Ok(here) = group_in_region(links, session, self.node.region)
             && let Some(local) = links.directory.local_replica(here)
-            && let Some(Record::Live(live)) = Record::load(&View::of(&local)?, tenant, session)?
         {
-            self.home_cache
-                .learn(session, self.node.region, live.version.epoch);
+            let record = match Record::load(&View::of(&local)?, tenant, session) {
+                // A split in this region must not hold up the sessions of others.
+                Err(StateError::OtherShard) => None,
+                record => record?,
+            };
+            if let Some(Record::Live(live)) = record {
+                self.home_cache
+                    .learn(session, self.node.region, live.version.epoch);
+            }
         }
         self.group_of(links, session)
     }

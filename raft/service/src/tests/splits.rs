@@ -3,12 +3,14 @@
 use futures::future::join5;
 use interface::{JournalPositions, ListRequest, SearchRequest};
 use model::calendar::Month;
-use model::id::NodeId;
+use model::id::{GroupId, NodeId};
 use model::shard::IdempotencyTag;
 use model::tenant::service::Tenancy as _;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::*;
+use crate::error::TryError;
+use crate::tenancy::storage_limits::LiveBytesQuery;
 use crate::testing::requests::{first_page, named_write};
 
 const TIME: Duration = Duration::from_secs(5);
@@ -237,4 +239,22 @@ async fn an_undeletion_through_a_node_with_an_old_table_follows_the_session() {
         back.await.unwrap().version,
         version_at(&region, 1, session).await
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_last_round_that_ends_at_the_deadline_does_not_hide_a_split() {
+    let region = region(2, 2);
+    let (service, splitter) = (region.service(1), region.splitter());
+    splitter.hold_tables(NodeId(1));
+    splitter.split(ShardId(0)).await;
+    let (core, query) = (&service.parts.core, LiveBytesQuery(TENANT));
+    let shards = || core.regions.shards_of(&core.node.links()?, TENANT);
+    let deadline = Instant::now() + TIME;
+    let mut answers = Box::pin(core.router.query_each(&shards, &query, deadline));
+    assert!(timeout(MOMENT, &mut answers).await.is_err());
+    let parent = GroupId::Shard(region.region(), ShardId(0));
+    region.group_by_id(parent).lead(None);
+    let answers = answers.await.unwrap();
+    assert_eq!(answers[0].1, Err(TryError::OTHER_SHARD));
+    assert_eq!(answers[1].1, Ok(0));
 }

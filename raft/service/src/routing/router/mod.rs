@@ -224,6 +224,10 @@ impl Router {
             };
             if let TryError::NotLeader(leader) = error {
                 self.learn_leader(group, leader);
+                // The child has opened here since the caller looked, and no other node can answer for its leader.
+                if leader == Some(links.directory.me()) && links.is_child(group) {
+                    return Err(TryError::OTHER_SHARD);
+                }
             }
             avoid.push(node);
             retry_after(&self.node, error, deadline).await?;

@@ -142,14 +142,21 @@ impl Router {
                 self.follow(&*self.node, shard, query, deadline).await,
             )
         };
+        let mut earlier = None;
         loop {
             let answers = join_all(shards()?.into_iter().map(ask)).await;
             let is_outdated = answers
                 .iter()
                 .any(|(_, answer)| matches!(answer, Err(TryError::OTHER_SHARD)));
-            if !is_outdated || !pause_before_retry(&self.node, deadline).await {
+            if !is_outdated {
+                // The deadline may have cut this round short. Its gaps must not hide the split.
+                let has_gaps = answers.iter().any(|(_, answer)| answer.is_err());
+                return Ok(earlier.filter(|_| has_gaps).unwrap_or(answers));
+            }
+            if !pause_before_retry(&self.node, deadline).await {
                 return Ok(answers);
             }
+            earlier = Some(answers);
         }
     }
 

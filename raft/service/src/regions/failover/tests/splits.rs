@@ -165,3 +165,30 @@ async fn a_move_ends_whenever_its_old_or_its_new_shard_splits() {
         assert_eq!(users.sessions_living_in(US).await.values().sum::<u64>(), 1);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_with_an_old_table_of_its_own_region_serves_the_sessions_of_others() {
+    let (users, ids) = strict_clients().await;
+    let splitter = users.regions.splitter(US);
+    splitter.hold_tables(NodeId(2));
+    splitter.split(ShardId(0)).await;
+    assert_eq!(users.name(US, ids[2]).await.as_deref(), Some("1"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_list_that_began_before_its_node_led_the_child_ends() {
+    let regions = FakeRegions::with_peers();
+    let tenant = make_tenant(&regions, "payg", STRICT, &[]).await;
+    let users = Clients { regions, tenant };
+    let id = users.create_in_slot(SLOTS[2]).await;
+    let (service, splitter) = (users.regions.service(EU), users.regions.splitter(EU));
+    let child = splitter.divide(splitter.publish(ShardId(0)).await);
+    child.lead(None);
+    let mut listed = Box::pin(service.list(first_page(tenant, 10, REQUEST), &NoPermit));
+    // By then the list has given up the replica on its own node.
+    let waited = timeout(Duration::from_millis(1500), &mut listed).await;
+    assert!(waited.is_err());
+    child.lead(Some(NodeId(1)));
+    let listed = listed.await.unwrap().sessions;
+    assert_eq!(Vec::from_iter(listed.iter().map(|row| row.session)), [id]);
+}
