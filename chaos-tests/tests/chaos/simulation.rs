@@ -165,6 +165,17 @@ fn runs_that_split_during_faults_hold() {
 }
 
 #[test]
+fn runs_in_which_many_shards_fill_a_small_log_hold_with_more_seeds() {
+    for (style, seed) in [
+        (Style::Links, 56),
+        (Style::Crashes, 112),
+        (Style::Mixed, 160),
+    ] {
+        splits_hold(&[style], seed..=seed, &[]);
+    }
+}
+
+#[test]
 fn runs_that_split_in_several_regions_hold() {
     splits_hold(&[Style::Regions], 1..=4, &[]);
 }

@@ -201,7 +201,7 @@ impl Decider {
         };
         let mut policy = self.policy;
         if self.config.max_nodes.is_none() && nodes.may_split {
-            // Shards that split by themselves are no bound, and nobody has agreed to pay for more nodes than these. Those
+            // Shards that split by themselves are no bound, and the operator has not agreed to pay for more nodes. Those
             // that an operator has added stay while they are needed.
             policy.max_nodes = nodes.count.max(survey.founded_shards.into());
         }

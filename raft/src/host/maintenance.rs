@@ -125,7 +125,11 @@ impl Maintenance {
             let crowded = stats.segments.saturating_mul(2) > self.node.tuning.log.max_segments;
             // It is also worth one when the segment is damaged: what snapshots have is not needed from it.
             let gives_up = self.scrubber.must_purge(stats.oldest_generation);
-            let pinning = if crowded || stats.out_of_space || gives_up {
+            // With many groups, each segment has others, and freeing one after another would not keep up with the writes.
+            let is_nearly_full = stats.out_of_space
+                || stats.segments.saturating_mul(4)
+                    > self.node.tuning.log.max_segments.saturating_mul(3);
+            let pinning = if crowded || gives_up {
                 stats.oldest_groups
             } else {
                 Vec::new()
@@ -136,7 +140,7 @@ impl Maintenance {
                 let large = opened.replica.parts.log.bytes() > self.node.tuning.log_bytes
                     // A new replica needs the log behind its snapshot. Without it, the copy would begin again.
                     && !copies::is_copying(&self.peers, &opened.replica);
-                let pins = pinning.contains(&raw);
+                let pins = is_nearly_full || pinning.contains(&raw);
                 if large || pins {
                     snapshot_and_purge(&opened, if pins { 0 } else { KEPT_ENTRIES }).await;
                 }

@@ -96,10 +96,14 @@ impl Splitter {
         };
         let state = || SplitState::load(&shard.view().ok()?).ok();
         let before = state();
-        let proposer = &shard.proposer;
+        let (proposer, log) = (&shard.proposer, &shard.replica.parts.log);
         let propose = |step| async move {
-            let outcome =
-                proposer.propose(Some(Command::Split(step)), Instant::now() + STEP_TIMEOUT);
+            let command = Command::Split(step);
+            // Otherwise the many entries of a split would use the part of a full log that is reserved for votes.
+            let Some(_admission) = log.admit(command.weight()) else {
+                return false;
+            };
+            let outcome = proposer.propose(Some(command), Instant::now() + STEP_TIMEOUT);
             matches!(outcome.await, Ok(Some(Outcome::Done { .. })))
         };
         match before

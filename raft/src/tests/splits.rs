@@ -204,6 +204,7 @@ async fn one_survivor_of_any_step_of_a_split_recovers_both_halves() {
             cluster.kill(*node, CrashKeeps::Everything).await;
         }
         cluster.stop(NODES[0]).await;
+        cluster.until_passed(Duration::from_secs(1)).await;
         cluster.state_disk(NODES[0]).set_full(false);
         assert_eq!(cluster.recover(NODES[0], true).unwrap().lost_ids, []);
         cluster.start(NODES[0]).await.unwrap();
@@ -223,6 +224,7 @@ async fn a_recovery_divides_a_parent_that_has_missed_a_split_of_the_meta_group()
     for node in [lost, with_meta] {
         cluster.stop(node).await;
     }
+    cluster.until_passed(Duration::from_secs(1)).await;
     let disk = std::sync::Arc::new(cluster.log_disk(with_meta).clone());
     let (log, _) = storage::log::LogEngine::open(disk, cluster.tuning.log.clone()).unwrap();
     for raw in [shard(0).to_raw(), shard(1).to_raw()] {
