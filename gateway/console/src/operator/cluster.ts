@@ -30,9 +30,9 @@ export function fewestReplicas(cluster: Cluster, region: Region): number {
   return shards.length && Math.min(...shards.map((shard) => shard.replicas.length));
 }
 
-/** The region's number of shards, as in `6`, or `7 of 24` while more are wanted. */
+/** The region's number of shards, as in `6`, or `7, growing to 24` while more are wanted. */
 export const shardCount = ({ shards, wanted_shards: wanted = 0 }: Region) =>
-  wanted > shards ? `${shards} of ${wanted}` : `${shards}`;
+  wanted > shards ? `${shards}, growing to ${wanted}` : `${shards}`;
 
 /** The regions in which a split is under way or wanted. */
 export const splitting = ({ regions = [] }: Cluster) =>

@@ -24,7 +24,7 @@ pub(super) async fn set(context: &Context, input: &ShardsInput, wait: bool) -> R
     let servers = storage_nodes(context.admin()?).await;
     let mut changed: ShardsChanged = match send(&servers, Method::POST, SHARDS, input).await {
         Err(problem) if problem.exit() == Exit::NotFound => {
-            let text = "the node that was asked runs an older version: upgrade all nodes first";
+            let text = "the server cannot split shards: is this an admin listener, and is its node upgraded?";
             return Err(Problem::new(Exit::Refused, text));
         }
         answer => typed(&answer?)?,
@@ -84,6 +84,9 @@ async fn follow(
     let mut shown: Option<String> = None;
     let mut unwanted_since: Option<Instant> = None;
     progress::say(&format!("waiting for the splits of region {name}"));
+    console::note(
+        "the splits go on without this command: to cancel the rest, ask for the present number",
+    );
     loop {
         let status = poll.status().await;
         let region = status.map(|status| status.regions.into_iter().find(|it| it.name == *name));
@@ -105,7 +108,7 @@ async fn follow(
                 let waited = unwanted_since.get_or_insert(heard).elapsed();
                 if waited > SILENCE_TIMEOUT || (shown.is_some() && waited > CATCH_UP_TIMEOUT) {
                     let text = format!(
-                        "region {name} no longer wants {} shards: the change was canceled",
+                        "region {name} no longer wants {} shards: another command has lowered the number",
                         asked.wanted_shards
                     );
                     return Err(Problem::new(Exit::Failed, text));

@@ -31,7 +31,7 @@ pub(crate) enum ClusterCommand {
     },
     /// Split a region's shards until it has so many, while it serves. This cannot be undone: shards are never merged.
     Shards {
-        /// From the present number to 256. Each doubling of the first number gives shards of equal size.
+        /// From the present number to 256. It replaces an earlier one, so the present number cancels the splits that have not begun.
         count: u16,
         /// Name of the region. Needed if the cluster has several.
         #[arg(long)]
