@@ -158,7 +158,7 @@ fn each_refused_key_is_a_difference() {
     "#;
     assert_eq!(differences("file", accepted), []);
     let more = accepted.replace("id = 1,", "id = 1, old_key = 7,");
-    let more = more.replace("name =", "color = \"red\"\nshards = 65\nname =");
+    let more = more.replace("name =", "color = \"red\"\nshards = 257\nname =");
     let found = differences("file", &more);
     let places: Vec<_> = found.iter().map(|it| it.place.as_str()).collect();
     assert_eq!(

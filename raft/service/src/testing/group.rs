@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use model::id::{GroupId, NodeId, TenantId};
+use model::placement::SlotRange;
 use model::shard::split::{OwnView, SplitState};
 use model::shard::{self, Command, Event, Outcome, Rejection, ShardEntry, ShardHead};
 use model::state::{Key, StateRead};
@@ -46,6 +47,8 @@ pub enum Fault {
 
 struct Replica {
     state: Arc<MemoryState>,
+    /// Its slots since a split. Like a real replica, it does not read them for each view.
+    slots: Option<SlotRange>,
     /// The number of entries that the replica has applied.
     applied: usize,
     /// Whether the replica applies nothing for now.
@@ -86,6 +89,7 @@ impl FakeGroup {
     ) -> Self {
         let replica = |sink| Replica {
             state: Arc::default(),
+            slots: None,
             applied: 0,
             lags: false,
             round_trip: Duration::ZERO,
@@ -121,6 +125,7 @@ impl FakeGroup {
         state.leader = parent.leader;
         for replica in state.replicas.values_mut() {
             replica.state = Arc::clone(&first);
+            replica.slots = slots_of(&first);
         }
         child
     }
@@ -246,6 +251,7 @@ impl FakeGroup {
                 replica.applied += 1;
                 if let Some(child) = &applied.child {
                     state.child = Some(replica.state.fork(child));
+                    replica.slots = slots_of(&replica.state);
                     divided.push(Weak::clone(&replica.sink));
                 }
                 let tenants = applied.active_tenants.into_iter().collect();
@@ -275,6 +281,10 @@ impl FakeGroup {
         let replica = state.replicas.get(&node);
         read(replica.expect("handles are made for nodes with a replica"))
     }
+}
+
+fn slots_of(state: &MemoryState) -> Option<SlotRange> {
+    SplitState::load(state).ok()?.slots
 }
 
 fn answer(outcome: Option<Outcome>) -> Result<Outcome, ProposeError> {
@@ -413,10 +423,10 @@ impl ShardGroup for Handle {
     }
 
     fn view(&self) -> Result<Arc<dyn StateRead + Send + Sync>, ReplicaClosed> {
-        let state = self
-            .group
-            .with(self.node, |replica| Arc::clone(&replica.state));
-        let Some(slots) = SplitState::load(&*state).ok().and_then(|split| split.slots) else {
+        let (state, slots) = self.group.with(self.node, |replica| {
+            (Arc::clone(&replica.state), replica.slots)
+        });
+        let Some(slots) = slots else {
             return Ok(state);
         };
         let state = View::from(state as Arc<dyn StateRead + Send + Sync>);
