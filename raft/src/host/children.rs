@@ -13,7 +13,7 @@ use super::compact::Compactor;
 use super::core_parts::Core;
 use super::groups::Groups;
 use super::lifecycle::Lifecycle;
-use super::opener::Opener;
+use super::opener::{DISK_FULL_RETRY, Opener};
 use super::replicas::Replicas;
 use crate::error::Fatal;
 use crate::fork::Forks;
@@ -63,18 +63,29 @@ impl Children {
             .await
         {
             for (parent, child) in forks {
-                if let Err(error) = self.opener.open(child).await {
-                    let reason = error.to_string();
-                    self.lifecycle.fail(Fatal::Group {
-                        group: child,
-                        reason,
-                    });
-                }
+                self.open_child(child).await;
                 self.uncompacted.lock().extend([parent, child]);
                 let parent = self.replicas.open_replica(parent);
                 if parent.is_some_and(|parent| parent.replica.role().is_ready_leader) {
                     self.campaign(child).await;
                 }
+            }
+        }
+    }
+
+    /// Opens a child. On a full disk, waits for room.
+    async fn open_child(&self, group: GroupId) {
+        loop {
+            match self.opener.open_if_room(group).await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(error) => {
+                    let reason = error.to_string();
+                    return self.lifecycle.fail(Fatal::Group { group, reason });
+                }
+            }
+            if !self.lifecycle.pause(DISK_FULL_RETRY).await {
+                return;
             }
         }
     }

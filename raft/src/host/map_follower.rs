@@ -91,7 +91,8 @@ impl MapFollower {
                 self.addresses.apply_map().await;
             }
             for group in self.groups.wanted() {
-                if let Err(error) = self.opener.open(group).await {
+                // On a full disk, the next round tries again.
+                if let Err(error) = self.opener.open_if_room(group).await {
                     let reason = error.to_string();
                     self.lifecycle.fail(Fatal::Group { group, reason });
                 }

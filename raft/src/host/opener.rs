@@ -1,9 +1,14 @@
 //! Opens this node's replicas from their states on the disk, one at a time. A damaged one is rebuilt instead.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use model::id::GroupId;
+use parking_lot::Mutex;
+use storage::error::TabletError;
 use storage::state::TabletStore;
+use tokio::time::Instant;
 
 use super::core_parts::Core;
 use super::departures::Departures;
@@ -17,6 +22,9 @@ use super::startup_stores::StartupStores;
 use crate::blocking::blocking;
 use crate::error::StartError;
 
+/// The shortest time between two attempts to open a replica on a full disk.
+pub(super) const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
+
 /// Opens replicas.
 pub(super) struct Opener {
     lifecycle: Arc<Lifecycle>,
@@ -29,6 +37,8 @@ pub(super) struct Opener {
     repairs: Arc<Repairs>,
     /// Held while a group is opened, so that no group is opened twice.
     opening: tokio::sync::Mutex<()>,
+    /// The groups that the disk had no room to open, each with the time of the last attempt.
+    without_room: Mutex<BTreeMap<GroupId, Instant>>,
 }
 
 impl Opener {
@@ -50,6 +60,7 @@ impl Opener {
             quarantine: Arc::clone(quarantine),
             repairs: Arc::clone(repairs),
             opening: tokio::sync::Mutex::default(),
+            without_room: Mutex::default(),
         })
     }
 
@@ -63,6 +74,24 @@ impl Opener {
         }
         let store = self.open_store(group).await;
         self.start_or_repair(group, store).await
+    }
+
+    /// Like [`Self::open`], but a full disk is no error. Returns false then, and the caller tries again later.
+    pub(super) async fn open_if_room(&self, group: GroupId) -> Result<bool, StartError> {
+        let tried = self.without_room.lock().get(&group).copied();
+        if tried.is_some_and(|at| at.elapsed() < DISK_FULL_RETRY) {
+            return Ok(false);
+        }
+        let opened = self.open(group).await;
+        let mut without_room = self.without_room.lock();
+        if !opened.as_ref().is_err_and(is_disk_full) {
+            without_room.remove(&group);
+            return opened.map(|()| true);
+        }
+        if without_room.insert(group, Instant::now()).is_none() {
+            tracing::warn!(%group, "disk full: opening the replica waits");
+        }
+        Ok(false)
     }
 
     /// Opens a replica again that was closed for a departure which does not take place.
@@ -127,4 +156,13 @@ impl Opener {
                 false => failed(Box::new(error)),
             })
     }
+}
+
+fn is_disk_full(error: &StartError) -> bool {
+    let StartError::State { source, .. } = error else {
+        return false;
+    };
+    source
+        .downcast_ref::<TabletError>()
+        .is_some_and(TabletError::is_disk_full)
 }

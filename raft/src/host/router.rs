@@ -102,7 +102,7 @@ impl LiveHost {
     fn create(&self, group: GroupId) {
         let parts = Arc::clone(&self.0);
         self.0.core.lifecycle.tasks.spawn(async move {
-            if let Err(error) = parts.opener.open(group).await {
+            if let Err(error) = parts.opener.open_if_room(group).await {
                 tracing::error!(%group, %error, "a new replica cannot be opened");
             }
         });

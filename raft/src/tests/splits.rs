@@ -174,6 +174,25 @@ async fn a_replica_that_skips_the_split_gets_the_child_as_a_snapshot_and_votes_i
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_disk_without_room_to_open_the_child_ends_no_node_and_opens_it_when_it_has_room() {
+    let mut cluster = one_shard(Cluster::new(4, 3, 1)).await;
+    let full = NODES[2];
+    cluster.until_passed(Duration::from_secs(5)).await;
+    cluster.state_disk(full).set_opens_refused(true);
+    begin(&cluster).await;
+    let has_tried = |cluster: &Cluster| cluster.state_disk(full).full_errors() > 0;
+    cluster.until("the disk refuses the child", has_tried).await;
+    cluster.until_passed(Duration::from_secs(7)).await;
+    assert_eq!(cluster.host(full).fatal().borrow().clone(), None);
+    assert!(cluster.replica(full, shard(1)).is_none());
+    let attempts = cluster.state_disk(full).full_errors();
+    assert!((2..20).contains(&attempts), "{attempts}");
+    cluster.state_disk(full).set_opens_refused(false);
+    must_be_split(&cluster).await;
+    cluster.stop_all().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_survivor_of_any_step_of_a_split_recovers_both_halves() {
     type Step = fn(&Cluster) -> bool;
     let steps: [(bool, Step); 4] = [

@@ -42,6 +42,8 @@ struct Disk {
     common: Common,
     /// Whether there is no space for snapshots.
     full: AtomicBool,
+    /// Whether there is no space to open a group.
+    opens_refused: AtomicBool,
     /// Number of operations that found the disk full.
     refused: AtomicU64,
     groups: Mutex<BTreeMap<u32, Arc<Group>>>,
@@ -126,6 +128,11 @@ impl MemoryDisk {
         self.0.common.stalled.store(stalled, Ordering::Relaxed);
     }
 
+    /// Sets whether opening a group fails because the disk is full. RocksDB writes files when it opens a tablet.
+    pub fn set_opens_refused(&self, refused: bool) {
+        self.0.opens_refused.store(refused, Ordering::Relaxed);
+    }
+
     /// Number of operations that found the disk full.
     #[must_use]
     pub fn full_errors(&self) -> u64 {
@@ -147,7 +154,15 @@ impl MemoryDisk {
     }
 
     fn room_for(&self, what: &str) -> Result<(), TabletError> {
-        if self.0.full.load(Ordering::Relaxed) {
+        self.refuse_if(&self.0.full, what)
+    }
+
+    pub(crate) fn room_to_open(&self) -> Result<(), TabletError> {
+        self.refuse_if(&self.0.opens_refused, "opening a tablet")
+    }
+
+    fn refuse_if(&self, is_full: &AtomicBool, what: &str) -> Result<(), TabletError> {
+        if is_full.load(Ordering::Relaxed) {
             self.0.refused.fetch_add(1, Ordering::Relaxed);
             let what = what.to_owned();
             return Err(TabletError::DiskFull { what });

@@ -47,6 +47,7 @@ impl StateEngine {
                 (Box::new(home), snapshot)
             }
             Self::Memory(disk) => {
+                disk.room_to_open()?;
                 let (home, snapshot) = disk.open(group);
                 (Box::new(home), snapshot)
             }
