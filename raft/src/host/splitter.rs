@@ -19,10 +19,13 @@ use super::lifecycle::Lifecycle;
 use super::local_node::LocalNode;
 use super::meta_change::MetaChanges;
 use super::replicas::Replicas;
+use crate::group::ShardReplica;
 use crate::shard::ShardGroup as _;
 
 /// Between two looks at a split that is under way, while this node has nothing to do for it.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// Between two checks for halves that a recovery has left unpruned.
+const LEFTOVER_INTERVAL: Duration = Duration::from_secs(1);
 /// How long one entry may take.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -58,7 +61,8 @@ impl Splitter {
         let halves = async {
             tokio::join!(
                 self.drive(|it| it.split.parent),
-                self.drive(|it| it.split.child)
+                self.drive(|it| it.split.child),
+                self.prune_leftovers()
             )
         };
         self.lifecycle.stop.run_until_cancelled(halves).await;
@@ -85,6 +89,34 @@ impl Splitter {
         }
     }
 
+    /// Prunes the halves of splits that have ended. A recovery leaves such a half if it takes the meta group from after the
+    /// split, and the half from before the end of its pruning.
+    async fn prune_leftovers(&self) {
+        while self.lifecycle.pause(LEFTOVER_INTERVAL).await {
+            for shard in self.replicas.open_shards() {
+                while shard.is_leader()
+                    && self.is_leftover(&shard)
+                    && propose(&shard, SplitStep::Prune).await
+                {}
+            }
+        }
+    }
+
+    /// Whether a shard still prunes, although the split that gave it its slots has ended.
+    fn is_leftover(&self, shard: &ShardReplica) -> bool {
+        let GroupId::Shard(region, number) = shard.id() else {
+            return false;
+        };
+        let map = self.cluster.map();
+        let record = map.regions.get(&region);
+        let slots = record.and_then(|record| record.table().slots_since_split(number));
+        // The shard's next split may have begun. It waits for this pruning.
+        let has_ended = map.split_of(shard.id()).is_none_or(|it| !it.is_published);
+        slots.is_some()
+            && has_ended
+            && state_of(shard).is_some_and(|own| own.slots == slots && own.is_pruning())
+    }
+
     /// Takes the next step of a half, if this node leads it. Returns whether another one can follow at once.
     async fn advance(&self, progress: &SplitProgress, half: ShardId) -> bool {
         let group = GroupId::Shard(self.node.region, half);
@@ -94,23 +126,12 @@ impl Splitter {
         else {
             return false;
         };
-        let state = || SplitState::load(&shard.view().ok()?).ok();
-        let before = state();
-        let (proposer, log) = (&shard.proposer, &shard.replica.parts.log);
-        let propose = |step| async move {
-            let command = Command::Split(step);
-            // Otherwise the many entries of a split would use the part of a full log that is reserved for votes.
-            let Some(_admission) = log.admit(command.weight()) else {
-                return false;
-            };
-            let outcome = proposer.propose(Some(command), Instant::now() + STEP_TIMEOUT);
-            matches!(outcome.await, Ok(Some(Outcome::Done { .. })))
-        };
+        let before = state_of(&shard);
         match before
             .as_ref()
             .and_then(|own| next_step(progress, half, own))
         {
-            Some(Step::Propose(step)) => propose(step).await && state() != before,
+            Some(Step::Propose(step)) => propose(&shard, step).await && state_of(&shard) != before,
             Some(Step::Report(command)) => {
                 let mut maps = self.cluster.subscribe();
                 // The meta group's leader may die between its commit and its answer.
@@ -122,7 +143,7 @@ impl Splitter {
                 match reported {
                     // Other nodes send their requests to the child from now on, however far this node's map lags.
                     Ok(_) if command == SplitCommand::Publish(progress.split) => {
-                        propose(SplitStep::Divide(progress.split)).await;
+                        propose(&shard, SplitStep::Divide(progress.split)).await;
                     }
                     Ok(_) => {}
                     Err(error) => {
@@ -134,6 +155,22 @@ impl Splitter {
             None => false,
         }
     }
+}
+
+fn state_of(shard: &ShardReplica) -> Option<SplitState> {
+    SplitState::load(&shard.view().ok()?).ok()
+}
+
+/// Proposes a step. Returns whether it was applied.
+async fn propose(shard: &ShardReplica, step: SplitStep) -> bool {
+    let command = Command::Split(step);
+    // Otherwise the many entries of a split would use the part of a full log that is reserved for votes.
+    let Some(_admission) = shard.replica.parts.log.admit(command.weight()) else {
+        return false;
+    };
+    let deadline = Instant::now() + STEP_TIMEOUT;
+    let outcome = shard.proposer.propose(Some(command), deadline).await;
+    matches!(outcome, Ok(Some(Outcome::Done { .. })))
 }
 
 /// The next step of a half in this state. `None` while it waits for the other half, or the record is outdated.

@@ -232,14 +232,10 @@ async fn one_survivor_of_any_step_of_a_split_recovers_both_halves() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_recovery_divides_a_parent_that_has_missed_a_split_of_the_meta_group() {
-    let mut cluster = one_shard(Cluster::new(20, 3, 1)).await;
+/// Recovers with the meta group of the first node, which has seen the end of the split, and the shards of the third one,
+/// which does not run. Asserts that the split is completed.
+async fn recover_with_older_shards(mut cluster: Cluster) {
     let [with_meta, lost, with_parent] = NODES;
-    cluster.until_passed(Duration::from_secs(5)).await;
-    cluster.stop(with_parent).await;
-    begin(&cluster).await;
-    must_be_split(&cluster).await;
     for node in [lost, with_meta] {
         cluster.stop(node).await;
     }
@@ -261,4 +257,37 @@ async fn a_recovery_divides_a_parent_that_has_missed_a_split_of_the_meta_group()
     cluster.start(with_parent).await.unwrap();
     must_be_split(&cluster).await;
     cluster.stop_all().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recovery_divides_a_parent_that_has_missed_a_split_of_the_meta_group() {
+    let mut cluster = one_shard(Cluster::new(20, 3, 1)).await;
+    cluster.until_passed(Duration::from_secs(5)).await;
+    cluster.stop(NODES[2]).await;
+    begin(&cluster).await;
+    must_be_split(&cluster).await;
+    Box::pin(recover_with_older_shards(cluster)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recovery_prunes_halves_that_have_missed_the_end_of_their_split() {
+    let mut cluster = one_shard(Cluster::new(21, 3, 1)).await;
+    let [first, second, behind] = NODES;
+    cluster.until_passed(Duration::from_secs(5)).await;
+    // The child has no majority, so neither half prunes.
+    for node in [first, second] {
+        cluster.state_disk(node).set_opens_refused(true);
+    }
+    begin(&cluster).await;
+    let is_divided = |cluster: &Cluster| {
+        (0..2).all(|half| state(cluster, behind, half).is_some_and(|own| own.is_pruning()))
+    };
+    cluster.until("the parent is divided", is_divided).await;
+    cluster.stop(behind).await;
+    for node in [first, second] {
+        cluster.state_disk(node).set_opens_refused(false);
+    }
+    cluster.until_passed(Duration::from_secs(5)).await;
+    must_be_split(&cluster).await;
+    Box::pin(recover_with_older_shards(cluster)).await;
 }
