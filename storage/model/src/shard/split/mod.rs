@@ -122,11 +122,15 @@ impl SplitStep {
             (Self::Count(split), None) if own.slots.is_none_or(|slots| slots == split.whole()) => {
                 Some(counts::count(state, split, counts::FIRST_ROW)?)
             }
-            (Self::Count(split), Some(Stage::Counting(begun, from))) if begun == split => {
+            // After a recovery, the meta group may lack the split that has begun here, and later give the child another
+            // number. The counts depend on the slots only.
+            (Self::Count(split), Some(Stage::Counting(begun, from)))
+                if begun.given == split.given =>
+            {
                 Some(counts::count(state, split, from)?)
             }
-            (Self::Count(split), Some(stage @ Stage::Counted(begun))) if begun == split => {
-                Some(stage)
+            (Self::Count(split), Some(Stage::Counted(begun))) if begun.given == split.given => {
+                Some(Stage::Counted(split))
             }
             (Self::Divide(split), Some(Stage::Counted(begun))) if begun == split => {
                 *child = Some(divide(state, split, now)?);

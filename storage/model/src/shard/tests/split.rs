@@ -296,6 +296,30 @@ fn steps_that_come_early_twice_or_late_change_nothing() {
 }
 
 #[test]
+fn counts_that_have_begun_serve_a_split_of_the_same_slots_with_another_child() {
+    let lost = split_at(6);
+    let split = Split {
+        child: ShardId(2),
+        ..lost
+    };
+    for has_counted_all in [false, true] {
+        let mut whole = shard();
+        for number in 0..12 {
+            whole.create(in_slot(number), content("text"));
+        }
+        let mut parent = whole.state.clone();
+        step(&mut parent, SplitStep::Count(lost));
+        if has_counted_all {
+            finish(&mut parent, SplitStep::Count(lost));
+        }
+        let child = divide(&mut parent, split);
+        for half in [&parent, &child] {
+            assert_eq!(live_sessions(half, TENANT).unwrap(), 6);
+        }
+    }
+}
+
+#[test]
 fn the_end_of_pruning_counts_as_an_erasure_in_both_halves() {
     let mut parent = MemoryState::default();
     let mut child = divide(&mut parent, split_at(6));
