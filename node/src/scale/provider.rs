@@ -48,7 +48,7 @@ pub(super) trait Membership: Send + Sync {
     /// Removes a node from the cluster.
     async fn dismiss(&self, node: u64) -> Result<(), String>;
 
-    /// Has a region split until it has so many shards.
+    /// Has a region split until it has at least so many shards.
     async fn split(&self, region: u16, shards: u16) -> Result<(), String>;
 }
 
@@ -71,7 +71,7 @@ impl Membership for Host {
 
     async fn split(&self, region: u16, shards: u16) -> Result<(), String> {
         let region = RegionId::new(region).ok_or("the region has an invalid number")?;
-        let asked = self.set_region_shards(region, shards).await;
+        let asked = self.raise_region_shards(region, shards).await;
         asked.map_err(|error| format!("cannot ask for {shards} shards: {}", chain(&error)))
     }
 }

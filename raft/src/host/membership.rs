@@ -104,6 +104,22 @@ impl Host {
         })
     }
 
+    /// Has a region split until it has at least so many shards. It cancels no split that an operator has asked for.
+    ///
+    /// # Errors
+    /// When the meta group does not accept it. [`ClusterChangeError::Upgrading`] while the cluster writes a format
+    /// before 15.
+    pub fn raise_region_shards(
+        &self,
+        region: RegionId,
+        shards: u16,
+    ) -> BoxFuture<'_, Result<(), ClusterChangeError>> {
+        Box::pin(async move {
+            let command = MetaCommand::Split(region, SplitCommand::WantAtLeast(shards));
+            self.parts.meta_changes.propose(command).await.map(drop)
+        })
+    }
+
     /// This node's phase; `None` until it knows the cluster.
     #[must_use]
     pub fn phase(&self) -> Option<NodePhase> {

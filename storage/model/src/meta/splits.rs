@@ -19,7 +19,7 @@ pub struct RegionSplits {
     published: Arc<[Split]>,
     /// The one that has begun and not ended.
     pub under_way: Option<SplitProgress>,
-    /// The region splits until it has so many shards. An operator or the autoscaler sets it.
+    /// The region splits until it has so many shards. An operator sets it, and the autoscaler raises it.
     pub wanted: u16,
 }
 
@@ -49,6 +49,8 @@ pub enum SplitCommand {
     Pruned(Split, ShardId),
     /// Has a split that the table has be made again, because a recovery has found its parent undivided.
     Resume(Split),
+    /// Raises [`RegionSplits::wanted`], and leaves a higher number as it is.
+    WantAtLeast(u16),
 }
 
 impl RegionRecord {
@@ -139,10 +141,13 @@ impl MetaState {
         };
         let (table, splits) = (record.table(), &mut record.splits.0);
         match (command, &mut splits.under_way) {
-            (SplitCommand::Want(shards), _) if shards > MAX_SHARDS => {
+            (SplitCommand::Want(shards) | SplitCommand::WantAtLeast(shards), _)
+                if shards > MAX_SHARDS =>
+            {
                 return Ok(Err("a region has 256 shards at most"));
             }
             (SplitCommand::Want(shards), _) => splits.wanted = shards,
+            (SplitCommand::WantAtLeast(shards), _) => splits.wanted = splits.wanted.max(shards),
             (SplitCommand::Begin(split), Some(other)) if other.split != split => {
                 return Ok(Err("another split is under way"));
             }
@@ -308,6 +313,21 @@ mod tests {
             assert!(is_done(&mut state, SplitCommand::Publish(split)));
             assert_eq!(record(&state).shards == 2, has_begun);
         }
+    }
+
+    #[test]
+    fn only_an_operator_lowers_the_wanted_number() {
+        let mut state = cluster();
+        for (command, wanted) in [
+            (SplitCommand::WantAtLeast(6), 6),
+            (SplitCommand::Want(24), 24),
+            (SplitCommand::WantAtLeast(12), 24),
+            (SplitCommand::Want(4), 4),
+        ] {
+            assert!(is_done(&mut state, command));
+            assert_eq!(record(&state).splits.wanted, wanted);
+        }
+        assert!(!is_done(&mut state, SplitCommand::WantAtLeast(257)));
     }
 
     #[test]
