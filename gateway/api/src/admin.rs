@@ -139,6 +139,8 @@ pub struct ShardsChanged {
     pub shards: u16,
     /// The number up to which it splits.
     pub wanted_shards: u16,
+    /// The splits that were wanted before and had not begun, which this request has canceled.
+    pub canceled_splits: u16,
 }
 
 /// A new token with which nodes can join the cluster.

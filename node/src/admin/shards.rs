@@ -3,6 +3,7 @@
 use api::admin::{ShardsChanged, ShardsInput};
 use gateway::AdminReply;
 use model::id::RegionId;
+use model::status::RegionStatus;
 
 use super::{AdminApi, AdminError, json_reply};
 
@@ -39,6 +40,34 @@ pub(super) async fn set(store: &dyn AdminApi, body: &[u8]) -> Result<AdminReply,
         region: found.name.clone(),
         shards: found.shards,
         wanted_shards: shards,
+        canceled_splits: canceled_splits(found, shards),
     };
     json_reply(200, &answer)
+}
+
+/// How many splits a new wanted number cancels. One that has begun ends anyway.
+fn canceled_splits(before: &RegionStatus, wanted: u16) -> u16 {
+    let splitting = before.splitting.as_ref();
+    let begun = splitting.map_or(0, |split| split.child.saturating_add(1));
+    let kept = wanted.max(before.shards).max(begun);
+    before.wanted_shards.saturating_sub(kept)
+}
+
+#[test]
+fn a_lower_number_cancels_the_splits_that_have_not_begun() {
+    let canceled = |wanted, child: Option<u16>| {
+        let split = |child| model::status::SplitUnderWay {
+            child,
+            ..Default::default()
+        };
+        let before = RegionStatus {
+            shards: 6,
+            wanted_shards: 12,
+            splitting: child.map(split),
+            ..RegionStatus::default()
+        };
+        canceled_splits(&before, wanted)
+    };
+    assert_eq!([6, 8, 24].map(|wanted| canceled(wanted, None)), [6, 4, 0]);
+    assert_eq!([5, 6].map(|child| canceled(6, Some(child))), [6, 5]);
 }

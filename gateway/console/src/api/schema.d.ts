@@ -2902,6 +2902,7 @@ export interface components {
             [key: string]: unknown;
         };
         ShardsChanged: {
+            canceled_splits: number;
             region: string;
             shards: number;
             wanted_shards: number;

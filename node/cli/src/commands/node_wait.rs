@@ -75,7 +75,9 @@ impl<'a> NodeWait<'a> {
                     return Err(Problem::new(Exit::Failed, text));
                 }
                 Err(problem) if heard.elapsed() > SILENCE_TIMEOUT => {
-                    return Err(gave_up("no node has answered for a minute").because(problem));
+                    return Err(
+                        gave_up("no node has given a current status for a minute").because(problem)
+                    );
                 }
                 Ok(Stage::Active) | Err(_) => {}
             }

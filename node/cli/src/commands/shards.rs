@@ -29,6 +29,12 @@ pub(super) async fn set(context: &Context, input: &ShardsInput, wait: bool) -> R
         }
         answer => typed(&answer?)?,
     };
+    if changed.canceled_splits > 0 {
+        console::note(&format!(
+            "region {} wanted more than {} shards; splits canceled: {}",
+            changed.region, changed.wanted_shards, changed.canceled_splits
+        ));
+    }
     if wait {
         let poll = StatusPoll::prepare(&servers).await?;
         changed.shards = follow(poll, &changed, context.deadline()).await?;
@@ -37,6 +43,7 @@ pub(super) async fn set(context: &Context, input: &ShardsInput, wait: bool) -> R
         region,
         shards,
         wanted_shards,
+        ..
     } = &changed;
     console::note(&if shards < wanted_shards {
         format!(
@@ -115,7 +122,9 @@ async fn follow(
                 }
             }
             Err(problem) if heard.elapsed() > SILENCE_TIMEOUT => {
-                return Err(gave_up("no node has answered for a minute").because(problem));
+                return Err(
+                    gave_up("no node has given a current status for a minute").because(problem)
+                );
             }
             Err(_) => {}
         }

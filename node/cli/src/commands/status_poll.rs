@@ -1,6 +1,7 @@
 //! Asks for the cluster's status again and again, for the commands with `--wait`.
 //!
-//! The status comes from one admin listener at a time. If that one fails, the next node of the cluster is asked.
+//! The status comes from one admin listener at a time. If that one fails or is cut off, the next node of the cluster
+//! is asked.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use tokio::time::timeout;
 
 /// How long a wait lasts without `--timeout`.
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_hours(1);
-/// How long a wait goes on while no node answers, or the one that answers has not applied the change.
+/// How long a wait goes on while no node gives a current status, or the one that answers has not applied the change.
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_mins(1);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long one node has to answer.
@@ -58,8 +59,24 @@ impl<'a> StatusPoll<'a> {
             let text = format!("{server} does not know the cluster yet");
             return Err(Problem::new(Exit::Unavailable, text));
         }
+        if !reaches_majority(&status) {
+            let text = format!("{server} reaches no majority of the meta group");
+            return Err(Problem::new(Exit::Unavailable, text));
+        }
         Ok(status)
     }
+}
+
+/// Whether the node that answers reaches most voters of the meta group. Otherwise its view may be stale for good. The
+/// leader that it names is no sign: a node that is cut off can still name the last one.
+fn reaches_majority(status: &ClusterStatus) -> bool {
+    let meta = status.groups.iter().filter(|it| it.group == "meta");
+    let replicas = meta.flat_map(|it| &it.replicas);
+    let (reached, missed): (Vec<u64>, Vec<u64>) = replicas
+        .filter(|it| it.role == "voter")
+        .map(|it| it.node)
+        .partition(|id| status.nodes.iter().any(|it| it.id == *id && it.reachable));
+    reached.len() > missed.len()
 }
 
 fn parse(body: &[u8]) -> Result<ClusterStatus, Problem> {

@@ -1,9 +1,13 @@
-//! Servers that stay silent or hang up: exit codes, `--timeout`, and the progress line.
+//! Servers that stay silent, hang up or are cut off: exit codes, `--timeout`, and the progress line.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 
+use model::status::{ClusterStatus, GroupStatus, NodeStatus, RegionStatus, ReplicaStatus};
+use serde_json::json;
+
 use super::user::User;
+use crate::support::assert_contains;
 
 /// A listener that answers nothing, and a user of it.
 fn silent_server() -> (TcpListener, User) {
@@ -90,4 +94,72 @@ fn progress_is_shown_after_a_second_and_only_at_a_terminal() {
     let piped = user.ends("session ls --timeout 1500ms", 4);
     assert_eq!(piped.lines().count(), 1, "{piped:?}");
     assert!(!piped.contains('\u{1b}'), "{piped:?}");
+}
+
+/// Plays an admin listener until the test ends. It always has this status, and accepts any change as one to 8 shards.
+fn play_admin(listener: TcpListener, status: &ClusterStatus) {
+    let status = json!(status);
+    let changed = json!({"region": "eu", "shards": 6, "wanted_shards": 8, "canceled_splits": 4});
+    std::thread::spawn(move || {
+        loop {
+            let (mut stream, mut request) = (listener.accept().unwrap().0, Vec::new());
+            let mut read_to = |end: &[u8]| {
+                while !request.ends_with(end) {
+                    let mut byte = [0];
+                    stream.read_exact(&mut byte).unwrap();
+                    request.extend(byte);
+                }
+                request.starts_with(b"POST")
+            };
+            let is_change = read_to(b"\r\n\r\n");
+            if is_change {
+                read_to(b"}");
+            }
+            let body = if is_change { &changed } else { &status };
+            let answer = format!("HTTP/1.0 200 OK\r\n\r\n{body}");
+            stream.write_all(answer.as_bytes()).unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_wait_for_splits_leaves_a_node_that_answers_but_is_cut_off() {
+    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let url = |listener: &TcpListener| format!("http://{}", listener.local_addr().unwrap());
+    let urls = listeners.each_ref().map(url);
+    // Node 1 is cut off. It has missed the splits, and still names the last leader.
+    for (own, listener) in (1_u64..).zip(listeners) {
+        let node = |(id, admin): (u64, &String)| NodeStatus {
+            id,
+            admin: admin.clone(),
+            reachable: (id == 1) == (own == 1),
+            ..NodeStatus::default()
+        };
+        let voter = |node| ReplicaStatus {
+            node,
+            role: "voter".to_owned(),
+            ..ReplicaStatus::default()
+        };
+        let status = ClusterStatus {
+            node: own,
+            nodes: (1..).zip(&urls).map(node).collect(),
+            groups: vec![GroupStatus {
+                group: "meta".to_owned(),
+                leader: Some(2),
+                replicas: (1..=3).map(voter).collect(),
+                ..GroupStatus::default()
+            }],
+            regions: vec![RegionStatus {
+                name: "eu".to_owned(),
+                shards: if own == 1 { 6 } else { 8 },
+                wanted_shards: 8,
+                ..RegionStatus::default()
+            }],
+            ..ClusterStatus::default()
+        };
+        play_admin(listener, &status);
+    }
+    let user = User::new().with("PSP_ADMIN", &urls[0]);
+    let said = user.ends("cluster shards 8 --wait --timeout 20", 0);
+    assert_contains(&said, &["region eu has 8 shards", "canceled: 4"]);
 }
