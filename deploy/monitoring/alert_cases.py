@@ -18,6 +18,9 @@ CERTIFICATE = 'psp_certificate_expires_seconds{for="nodes"}'
 MISSING_KEY = 'psp_master_key_missing_total{key="2"}'
 SINK_FAILURES = "psp_usage_sink_failures_total"
 SINK_BEHIND = "psp_usage_sink_behind_records"
+SHARDS = "psp_shards"
+WANTED_SHARDS = "psp_shards_wanted"
+SPLITTING = "psp_shards_splitting"
 
 HEALTHY = {
     "up": "1",
@@ -31,6 +34,9 @@ HEALTHY = {
     FAILED: "0",
     VOTES: "1",
     MEMBERS: "3",
+    SHARDS: "6",
+    WANTED_SHARDS: "6",
+    SPLITTING: "0",
     STARTED: "0",
     CERTIFICATE: str(22 * DAY + DAY // 2),
 }
@@ -122,6 +128,15 @@ CASES = [
     Case("a node is lost", "NodeLost", {"psp_nodes_lost": "1"}),
     Case("moves do not end", "MovesDoNotEnd", {"psp_groups_moving": "1"}, minutes=125),
     Case("replicas move", "", {"psp_groups_moving": "1"}, minutes=60),
+    Case("a split does not end", "SplitStuck", on_all={SPLITTING: "1"}, minutes=65),
+    Case("a wanted split does not begin", "SplitStuck", on_all={WANTED_SHARDS: "12"}, minutes=65),
+    Case("splits stop halfway", "SplitStuck", on_all={SHARDS: "6 7 8", WANTED_SHARDS: "12"}, minutes=90),
+    Case(
+        "a long series of slow splits makes progress",
+        "",
+        on_all={SHARDS: "6x9 7x9 8x9 9x9 10x9 11", WANTED_SHARDS: "12", SPLITTING: "1"},
+        minutes=295,
+    ),
     Case("a scaling step fails", "ScalingFails", {"psp_scale_steps_failed_total": "0 1"}),
     Case("writes are slow", "SlowWrites", {FAST_WRITES: "0+57xN"}, minutes=12),
     Case("connections are refused", "RefusesConnections", {"psp_http_connections_refused_total": RISES}),

@@ -158,6 +158,17 @@ groups:
           summary: "Replicas have been moving for two hours: {{ $value }} groups are left"
           description: "`pspd cluster status` shows where to, and the log of each group's leader what it waits for. Usual causes are a node that does not answer, a full disk, or more data than cluster.copy_rate moves in this time."
           runbook: docs/operations.md#add-a-node
+      # Each new shard starts the hour again.
+      - alert: PspdSplitStuck
+        expr: |
+          max by (psp_cluster, region) (psp_shards_wanted - psp_shards + psp_shards_splitting) > 0
+          unless max by (psp_cluster, region) (psp_shards) > max by (psp_cluster, region) (psp_shards offset 10m)
+        for: 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: "The splits{{ with $labels.region }} of region {{ . }}{{ end }} have made no progress for an hour"
+          description: "`pspd cluster status` shows the split that is under way, or what the next one waits for."
+          runbook: docs/operations.md#number-of-shards
       # A failed step is repeated after an hour at the latest.
       - alert: PspdScalingFails
         expr: sum by (psp_cluster, region) (increase(psp_scale_steps_failed_total[2h])) > 0

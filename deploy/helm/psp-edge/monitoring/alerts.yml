@@ -121,6 +121,15 @@ groups:
       summary: 'Replicas have been moving for two hours: {{ $value }} groups are left'
       description: '`pspd cluster status` shows where to, and the log of each group''s leader what it waits for. Usual causes are a node that does not answer, a full disk, or more data than cluster.copy_rate moves in this time.'
       runbook: docs/operations.md#add-a-node
+  - alert: PspdSplitStuck
+    expr: max by (psp_cluster, region) (psp_shards_wanted{psp_cluster=~".*"} - psp_shards{psp_cluster=~".*"} + psp_shards_splitting{psp_cluster=~".*"}) > 0 unless max by (psp_cluster, region) (psp_shards{psp_cluster=~".*"}) > max by (psp_cluster, region) (psp_shards{psp_cluster=~".*"} offset 10m)
+    for: 1h
+    labels:
+      severity: ticket
+    annotations:
+      summary: The splits{{ with $labels.region }} of region {{ . }}{{ end }} have made no progress for an hour
+      description: '`pspd cluster status` shows the split that is under way, or what the next one waits for.'
+      runbook: docs/operations.md#number-of-shards
   - alert: PspdScalingFails
     expr: sum by (psp_cluster, region) (increase(psp_scale_steps_failed_total{psp_cluster=~".*"}[2h])) > 0
     labels:
