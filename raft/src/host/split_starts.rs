@@ -6,8 +6,10 @@ use std::sync::Arc;
 use model::format::Format;
 use model::id::{GroupId, RegionId, ShardId};
 use model::meta::{MetaCommand, RegionRecord, SplitCommand};
-use model::placement::Split;
-use model::rebalance::splits::{NextSplit, ShardLoad, SplitReason, next_split, overloaded};
+use model::placement::{ShardTable, Split};
+use model::rebalance::splits::{
+    NextSplit, ShardLoad, SplitLimits, SplitReason, next_split, overloaded, unsplittable,
+};
 
 use super::cluster_view::ClusterView;
 use super::core_parts::Core;
@@ -34,6 +36,8 @@ pub(super) struct SplitMemory {
     disturbed: BTreeSet<GroupId>,
     /// What each region's next split waits for, as last logged.
     waits: BTreeMap<RegionId, String>,
+    /// The shards that have been logged as too large and not split.
+    unsplittable: BTreeSet<GroupId>,
 }
 
 impl SplitMemory {
@@ -42,6 +46,23 @@ impl SplitMemory {
             self.disturbed.insert(GroupId::Shard(region, shard));
             self.loads.entry(region).or_default().remove(&shard);
         }
+    }
+
+    /// The shards of a region that are too large and not split, with the reason. It returns each shard once.
+    fn newly_unsplittable(
+        &mut self,
+        region: RegionId,
+        table: &ShardTable,
+        limits: SplitLimits,
+    ) -> Vec<(GroupId, &'static str)> {
+        let Some(loads) = self.loads.get(&region) else {
+            return Vec::new();
+        };
+        unsplittable(table, loads, limits)
+            .into_iter()
+            .map(|(shard, reason)| (GroupId::Shard(region, shard), reason))
+            .filter(|(group, _)| self.unsplittable.insert(*group))
+            .collect()
     }
 
     fn end_window(&mut self, meter: &LoadMeter, sizes: BTreeMap<GroupId, u64>) {
@@ -80,7 +101,8 @@ impl SplitStarts {
         }
     }
 
-    /// Takes the rates of a window that has just ended, and asks for the sizes of the shards.
+    /// Takes the rates of a window that has just ended, and asks for the sizes of the shards. Logs those that stay
+    /// too large.
     pub(super) async fn measure(&self, memory: &mut SplitMemory, meter: &LoadMeter) {
         let is_on =
             self.node.tuning.split_limits.is_some() && self.node.format.applied() >= Format::SPLITS;
@@ -90,6 +112,15 @@ impl SplitStarts {
             BTreeMap::new()
         };
         memory.end_window(meter, sizes);
+        let Some(limits) = self.node.tuning.split_limits else {
+            return;
+        };
+        let map = self.cluster.map();
+        for (&region, record) in &map.regions {
+            for (group, reason) in memory.newly_unsplittable(region, &record.table(), limits) {
+                tracing::warn!(%group, reason, "a shard is above cluster.split_size and is not split");
+            }
+        }
     }
 
     /// Begins a split in each region in which one is due and may begin.
@@ -144,10 +175,85 @@ impl SplitStarts {
 
 #[cfg(test)]
 mod tests {
-    use model::placement::ShardTable;
+    use std::time::Duration;
+
+    use model::codec::Blob;
+    use model::id::{NodeId, RequestId, SessionId, Slot, TenantId};
+    use model::placement::MAX_SHARDS;
+    use model::shard::{Body, Command, Content, Outcome, RequestTag};
+    use model::tagged::Added;
+    use model::tenant::Policy;
+    use model::time::Clock as _;
+    use tokio::time::Instant;
 
     use super::*;
-    use crate::testing::{region, shard};
+    use crate::testing::{Cluster, PATIENCE, region, shard};
+
+    /// Creates a session in the first shard whose document counts as 700 KiB.
+    async fn create(cluster: &Cluster, slot: u16) {
+        let leader = cluster.wait_for_leader(shard(0)).await;
+        let command = Command::Create {
+            tenant: TenantId::DEFAULT,
+            session: SessionId::new(region(), Slot::wrapping(slot), [1; 16]),
+            request: RequestTag {
+                id: RequestId(u128::from(slot).to_be_bytes()),
+                not_after: cluster.clock(leader).now().plus(PATIENCE),
+            },
+            guard: Added::default(),
+            idempotency: None,
+            key: Blob::default(),
+            content: Content {
+                summary: Blob::default(),
+                index_tokens: Vec::new(),
+                body: Body::Inline(Blob(vec![7; 100].into())),
+                plain_bytes: 700 << 10,
+                note: Added::default(),
+                expires: None,
+            },
+            policy: Policy::default(),
+        };
+        let group = cluster.group(leader, shard(0));
+        let outcome = group.propose(command, Instant::now() + PATIENCE).await;
+        assert!(
+            matches!(outcome, Ok(Outcome::Written { .. })),
+            "{outcome:?}"
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_shard_that_passes_the_size_limit_is_split_until_its_halves_fit() {
+        let mut cluster = Cluster::new(1, 3, 1);
+        cluster.tuning.load_window = Duration::from_secs(1);
+        cluster.tuning.split_limits = Some(SplitLimits {
+            stored_bytes: 1 << 20,
+            ..SplitLimits::default()
+        });
+        cluster.start_and_elect().await;
+        let shards = |cluster: &Cluster| cluster.host(NodeId(1)).status().shards;
+        for slot in [0, Slot::COUNT - 1] {
+            cluster.until_passed(Duration::from_secs(4)).await;
+            assert_eq!(shards(&cluster), 1);
+            create(&cluster, slot).await;
+        }
+        cluster
+            .until("the shard is split", |it| shards(it) == 2)
+            .await;
+        cluster.until_passed(Duration::from_secs(6)).await;
+        assert_eq!(shards(&cluster), 2);
+        cluster.stop_all().await;
+    }
+
+    #[test]
+    fn a_large_shard_that_is_not_split_is_reported_once() {
+        let (mut memory, table) = (SplitMemory::default(), ShardTable::new(MAX_SHARDS));
+        let counts = [1_u64, 20, 21].map(|size| {
+            let sizes = BTreeMap::from([(shard(0), size << 30)]);
+            memory.end_window(&LoadMeter::default(), sizes);
+            let found = memory.newly_unsplittable(region(), &table, SplitLimits::default());
+            found.len()
+        });
+        assert_eq!(counts, [0, 1, 0]);
+    }
 
     #[test]
     fn the_load_of_a_half_counts_only_from_a_whole_window_after_its_split() {

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 use crate::format::Format;
 use crate::id::{GroupId, RegionId, ShardId};
-use crate::placement::{ShardTable, Split};
+use crate::placement::{MAX_SHARDS, ShardTable, Split};
 use crate::status::{ClusterStatus, GroupPlacement, NodeStatus, RegionStatus};
 
 /// A shard with more than so many times the load of its other half is not split for it.
@@ -147,6 +147,34 @@ pub fn overloaded(
     let large = above(limits.stored_bytes, |load| load.stored_bytes);
     let busy = busy.map(|shard| (shard, SplitReason::Busy));
     busy.chain(large.map(|shard| (shard, SplitReason::Large)))
+        .collect()
+}
+
+/// The shards that are above the limit of size and are not split for it, each with the reason in plain words.
+#[must_use]
+pub fn unsplittable(
+    table: &ShardTable,
+    loads: &BTreeMap<ShardId, ShardLoad>,
+    limits: SplitLimits,
+) -> Vec<(ShardId, &'static str)> {
+    let due = overloaded(table, loads, limits);
+    let is_skewed = |shard: ShardId| {
+        let is_measured = |others: Vec<ShardId>| others.iter().all(|it| loads.contains_key(it));
+        due.iter().all(|(it, _)| *it != shard) && other_half(table, shard).is_some_and(is_measured)
+    };
+    let reason = |shard: ShardId| {
+        if table.shards() >= MAX_SHARDS {
+            Some("the region has 256 shards")
+        } else if table.halve(shard).is_none() {
+            Some("it has one slot")
+        } else {
+            is_skewed(shard).then_some("it has most of the data of its last split")
+        }
+    };
+    loads
+        .iter()
+        .filter(|(_, load)| load.stored_bytes > limits.stored_bytes)
+        .filter_map(|(shard, _)| Some((*shard, reason(*shard)?)))
         .collect()
 }
 

@@ -4,7 +4,7 @@
 
 use super::*;
 use crate::id::Slot;
-use crate::placement::{MAX_SHARDS, SlotRange};
+use crate::placement::SlotRange;
 
 /// A healthy region of three nodes.
 fn cluster(table: &ShardTable, wanted_shards: u16) -> ClusterStatus {
@@ -114,6 +114,37 @@ fn a_shard_is_not_split_again_before_its_other_half_is_measured() {
     };
     let loads = BTreeMap::from([(ShardId(0), load)]);
     assert_eq!(overloaded(&table, &loads, SplitLimits::default()), []);
+}
+
+#[test]
+fn a_large_shard_that_is_not_split_has_a_reason() {
+    // The first shards have so many GiB, and the others are not measured.
+    let reasons = |table: &ShardTable, sizes: &[u64]| {
+        let load = |size: &u64| ShardLoad {
+            stored_bytes: *size << 30,
+            ..ShardLoad::default()
+        };
+        let loads = (0..).map(ShardId).zip(sizes.iter().map(load)).collect();
+        unsplittable(table, &loads, SplitLimits::default())
+    };
+    let first = |reason: &'static str| [(ShardId(0), reason)];
+    assert_eq!(
+        reasons(&ShardTable::new(MAX_SHARDS), &[20, 8]),
+        first("the region has 256 shards")
+    );
+    let mut table = ShardTable::new(1);
+    assert_eq!(reasons(&table, &[20]), []);
+    table = table.after(table.halve(ShardId(0)).unwrap());
+    assert_eq!(reasons(&table, &[20]), []);
+    assert_eq!(reasons(&table, &[20, 20]), []);
+    assert_eq!(
+        reasons(&table, &[20, 1]),
+        first("it has most of the data of its last split")
+    );
+    while let Some(split) = table.halve(ShardId(0)) {
+        table = table.after(split);
+    }
+    assert_eq!(reasons(&table, &[20]), first("it has one slot"));
 }
 
 fn after(change: impl FnOnce(&mut ClusterStatus)) -> String {
