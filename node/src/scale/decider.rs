@@ -19,6 +19,8 @@ use environment::config::{ProviderKind, ScaleConfig};
 
 /// The wait after failures stops doubling here.
 const MAX_BACKOFF: Duration = Duration::from_hours(1);
+/// Without `scale.max_nodes`, load takes a region to so many nodes, or to one for each shard with which it was founded.
+const DEFAULT_MAX_NODES: u16 = 6;
 
 /// The memory of the node that decides. It ends with that node's leadership.
 pub(super) struct Decider {
@@ -203,7 +205,8 @@ impl Decider {
         if self.config.max_nodes.is_none() && nodes.may_split {
             // Shards that split by themselves are no bound, and the operator has not agreed to pay for more nodes. Those
             // that an operator has added stay while they are needed.
-            policy.max_nodes = nodes.count.max(survey.founded_shards.into());
+            let most = survey.founded_shards.max(DEFAULT_MAX_NODES);
+            policy.max_nodes = nodes.count.max(most.into());
         }
         let now = self.began.elapsed();
         during(

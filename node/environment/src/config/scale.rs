@@ -21,8 +21,8 @@ pub struct ScaleConfig {
     /// Least number of nodes that store sessions, at least 1. The region also keeps a node for each voter of a group.
     /// Default: `3`.
     pub min_nodes: u32,
-    /// Largest number of nodes that store sessions. Without it, the region grows to one node for each shard with which it
-    /// began; with `cluster.auto_split = false`, for each shard that it has.
+    /// Largest number of nodes that store sessions. Without it, the region grows to 6, or to one for each shard with which
+    /// it began if that is more; with `cluster.auto_split = false`, to one for each shard that it has.
     pub max_nodes: Option<u32>,
     /// Target for the average node's share of `scale.cores`, from 0.05 to 0.9. Default: `0.6`.
     pub cpu: Thousandths,

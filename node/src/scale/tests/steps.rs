@@ -241,16 +241,23 @@ async fn a_step_beyond_the_shards_asks_for_more_and_lowers_no_wanted_number() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_max_nodes_splits_order_no_further_node_and_none_is_taken_away() {
-    let split = |nodes| {
+async fn without_max_nodes_a_region_grows_to_six_nodes_or_its_first_shards_and_loses_none() {
+    let status = |nodes, founded| {
         let mut status = region(nodes);
-        (status.format, status.regions[0].founded_shards) = (Format::SPLITS.0, 4);
+        (status.format, status.regions[0].founded_shards) = (Format::SPLITS.0, founded);
         status
     };
-    assert_eq!(Bench::new().run(&split(3), HIGH, 300).await, ["grow 4"]);
-    for nodes in [4, 6] {
+    let mut new = status(3, 3);
+    new.shards = 3;
+    assert_eq!(
+        Bench::new().run(&new, HIGH, 300).await,
+        ["split 6", "grow 5"]
+    );
+    assert_eq!(Bench::new().run(&status(5, 3), HIGH, 300).await, ["grow 6"]);
+    assert_eq!(Bench::new().run(&status(5, 7), HIGH, 300).await, ["grow 7"]);
+    for nodes in [6, 9] {
         let mut bench = Bench::new();
-        assert_eq!(bench.run(&split(nodes), HIGH, 900).await, NONE);
+        assert_eq!(bench.run(&status(nodes, 3), HIGH, 900).await, NONE);
         assert!(bench.nodes().reason.ends_with("(scale.max_nodes)"));
     }
 }
