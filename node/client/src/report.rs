@@ -52,6 +52,7 @@ pub(crate) fn merge(reports: Vec<ClusterStatus>) -> ClusterStatus {
             }
         }
     }
+    whole.shards = whole.own_region().map_or(whole.shards, |it| it.shards);
     // Each node reports only some groups.
     let placement = &whole.placement;
     (whole.groups)
@@ -126,7 +127,8 @@ mod tests {
             }],
             ..report(node, 1, None)
         });
-        assert_eq!(merge(reports.to_vec()).regions[0].shards, 5);
+        let whole = merge(reports.to_vec());
+        assert_eq!((whole.shards, whole.regions[0].shards), (5, 5));
     }
 
     #[test]
