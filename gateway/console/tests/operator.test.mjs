@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { barriers } from './support/axe.mjs';
-import { button, follow, sees, statusFrom, submit, takeSecret } from './support/browser.mjs';
+import { button, follow, sees, statusFrom, submit, takeSecret, visit } from './support/browser.mjs';
 import { RARE, until } from './support/cluster.mjs';
 import { setUp } from './support/fixture.mjs';
 
@@ -75,6 +75,28 @@ test('nodes are drained and undrained, but not the last one that could lead', as
   assert.equal(await statusFrom(page, 'GET', '/admin/v1/tenants'), 401);
   assert.ok([401, 403].includes(await statusFrom(page, 'POST', '/admin/v1/nodes/3/drain')));
   await hasPhases('active,active,active');
+});
+
+test('a split is shown with its step, and the next one with what it waits for', async (t) => {
+  const page = await openOperator(t);
+  await follow(page, 'Shards');
+  await sees(page, 'Moves in progress');
+  const table = page.getByRole('table', { name: 'Splits' });
+  assert.equal(await table.count(), 0);
+
+  // A real split of an empty shard ends between two questions of the page.
+  const json = await site.operator('GET', '/cluster');
+  const [region] = json.regions;
+  const { region: number, shards } = region;
+  Object.assign(region, { wanted_shards: 24, splitting: { parent: 0, child: shards, step: 'counting' } });
+  await page.route('**/admin/v1/cluster', (route) => route.fulfill({ json }));
+  await sees(table, `r${number}-s0 gives half of its slots to r${number}-s${shards} counting`);
+  await sees(table, `${shards}, growing to 24`);
+  assert.deepEqual(await barriers(page, 'splits'), []);
+  Object.assign(region, { splitting: null, split_obstacle: 'node 3 is silent' });
+  await sees(table, 'The next split waits while node 3 is silent.');
+  await visit(page, '/console');
+  await sees(page, `${shards}, growing to 24`);
 });
 
 test('the autoscaler gives its reason, and a new node gets replicas', RARE, async (t) => {

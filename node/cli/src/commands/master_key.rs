@@ -215,6 +215,8 @@ pub(super) async fn rotate(
 
 #[cfg(test)]
 mod tests {
+    use model::status::{ClusterStatus, RegionStatus};
+
     use super::*;
 
     fn node(known: &[u32], wrapped: &[(u32, u64)]) -> MasterKeyStatus {
@@ -223,6 +225,19 @@ mod tests {
             wrapped: wrapped.iter().copied().collect(),
             ..MasterKeyStatus::default()
         }
+    }
+
+    #[test]
+    fn the_shards_of_all_regions_are_counted_by_the_node_that_knows_of_most() {
+        let region = |shards| RegionStatus {
+            shards,
+            ..RegionStatus::default()
+        };
+        let report = |shards: [u16; 2]| ClusterStatus {
+            regions: shards.map(region).to_vec(),
+            ..ClusterStatus::default()
+        };
+        assert_eq!(most_shards(&[[6, 3], [8, 4], [7, 3]].map(report)), 12);
     }
 
     #[test]
