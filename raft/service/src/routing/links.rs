@@ -46,7 +46,7 @@ impl Links {
     }
 
     /// Whether a group comes from a split.
-    pub(super) fn is_child(&self, group: GroupId) -> bool {
+    pub(crate) fn is_child(&self, group: GroupId) -> bool {
         matches!(group, GroupId::Shard(region, shard) if self.table(region).is_ok_and(|table| table.origin(shard).is_some()))
     }
 }

@@ -194,3 +194,18 @@ async fn a_watch_gets_each_version_across_splits_in_either_half() {
         assert_eq!(next_change(&mut changes).await, Some(("deleted", 8, false)));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_that_starts_before_the_child_is_open_gets_each_version_from_its_replica() {
+    let region = region(2, 2);
+    let (session, splitter) = (create_in_slot(&region, 4000).await, region.splitter());
+    let split = splitter.publish(ShardId(0)).await;
+    let mut starting = Box::pin(watched(&region, 2, session, None));
+    let waited = tokio::time::timeout(Duration::from_millis(300), &mut starting).await;
+    assert!(waited.is_err());
+    splitter.divide(split);
+    let mut changes = starting.await.unwrap();
+    puts(&region, session, 2).await;
+    assert_eq!(next_change(&mut changes).await, Some(("updated", 2, false)));
+    assert_eq!(next_change(&mut changes).await, Some(("updated", 3, false)));
+}

@@ -28,7 +28,7 @@ const NODE_BYTES: usize = 64 << 20;
 struct Queue {
     events: VecDeque<Arc<Event>>,
     bytes: usize,
-    /// The queue was dropped: the watcher must read the current document.
+    /// Changes may be missing: the watcher must compare its version with the stored one.
     replaced: bool,
 }
 

@@ -11,7 +11,7 @@ use model::shard::{Body, Event, EventKind, Live, Record, ShardHead};
 use tokio::time::Instant;
 
 use super::hub::{Notification, Subscription};
-use super::{ACKNOWLEDGE_TIMEOUT, Next, Watched, pause_after};
+use super::{ACKNOWLEDGE_TIMEOUT, Next, SPLIT_TIMEOUT, Watched, pause_after};
 use crate::encryption::content::{self, ContentError};
 use crate::encryption::keys::SealingKey;
 use crate::error::TryError;
@@ -26,8 +26,6 @@ use raft_api::shard::ShardGroup;
 
 /// How often a watch without changes checks whether the replica is still here.
 const REPLICA_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// How long a watch waits for this node's replica of a child. Then it asks other nodes.
-const SPLIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state of a watch that the local replica feeds.
 pub(super) struct Local {

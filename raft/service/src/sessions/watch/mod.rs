@@ -25,7 +25,8 @@ use std::time::Duration;
 
 use futures::stream;
 use interface::{Failure, WatchEvent};
-use model::id::{SessionId, SessionKey, TenantId, Version};
+use model::id::{GroupId, SessionId, SessionKey, TenantId, Version};
+use model::meta::MetaState;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
@@ -34,6 +35,7 @@ use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
 use crate::regions::homes::{Homes, LookupState};
 use crate::regions::replication::Replication;
+use crate::routing::links::Links;
 use crate::routing::retry::retry_after;
 use crate::sessions::admission::busy_failure;
 use crate::sessions::documents::Documents;
@@ -48,6 +50,8 @@ const MAX_POLLS: usize = 64;
 const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the start of a watch may take.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a watch waits for this node's replica of a child. Then it asks other nodes.
+const SPLIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The watched session, and what the watcher has received.
 struct Watched {
@@ -193,6 +197,7 @@ async fn begin(
         .homes
         .find_group(&links, SessionKey::new(watched.tenant, watched.session))
         .await?;
+    let may_wait = Instant::now() + START_TIMEOUT < deadline + SPLIT_TIMEOUT;
     match links.directory.local_replica(group) {
         Some(local) => match Local::begin(watched, local, from, deadline).await {
             Err(error @ TryError::OTHER_SHARD) => Err(error),
@@ -202,8 +207,26 @@ async fn begin(
             }
             end => Ok(Source::Local(Box::new(end?))),
         },
+        // A watch that polls skips versions, and never changes to a local replica.
+        None if may_wait && is_opening(&watched.watches.node, &links, group) => {
+            Err(TryError::OTHER_SHARD)
+        }
         None => Ok(Source::Poll(Poll::begin(watched, from, deadline).await?)),
     }
+}
+
+/// Whether a group is the child of a split that is under way, and this node has a replica of the parent.
+fn is_opening(node: &LocalNode, links: &Links, group: GroupId) -> bool {
+    let GroupId::Shard(region, _) = group else {
+        return false;
+    };
+    let has_parent = |map: MetaState| {
+        map.split_of(group).is_some_and(|progress| {
+            let parent = GroupId::Shard(region, progress.split.parent);
+            links.directory.local_replica(parent).is_some()
+        })
+    };
+    links.is_child(group) && node.read_meta(MetaState::load).is_ok_and(has_parent)
 }
 
 /// The next change, and the watch with which to continue. `None` at the end.
