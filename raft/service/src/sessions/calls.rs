@@ -243,7 +243,10 @@ impl Sessions for Service {
         }
         let name = names.current_name(key, deadline).await?;
         let chosen = conflicts.choose(key, choice, policy, deadline).await;
-        chosen.map_err(|error| error.into_failure(false))?;
+        let chosen = chosen.map_err(|error| error.into_failure(false));
+        if !matches!(chosen, Ok(()) | Err(Failure::Unknown)) {
+            return chosen;
+        }
         // The lost content may bring a name, or lack one that was given since. The choice cannot be repeated, so it
         // counts whatever becomes of the name.
         let mut named = names.reconcile_name(key, deadline).await.map(drop);
@@ -253,7 +256,7 @@ impl Sessions for Service {
         if let Err(error) = named {
             tracing::warn!(%error, "the name of a session was not bound again after a conflict");
         }
-        Ok(())
+        chosen
     }
 
     async fn list(

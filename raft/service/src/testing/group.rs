@@ -18,11 +18,12 @@ use tokio::time::Instant;
 use super::FakeClock;
 use crate::Service;
 use crate::node::view::View;
+use crate::routing::proposer::is_choice;
 use raft_api::log_time::TimeStatus;
 use raft_api::shard::{BarrierError, EventSink, ProposeError, ReplicaClosed, ShardGroup};
 use raft_api::watch;
 
-/// A fault of the next proposal of a write. Chunks, ticks and sweeps have no faults.
+/// A fault of the next proposal of a write, or of the choice in a conflict. Chunks, ticks and sweeps have no faults.
 #[derive(Clone, Debug)]
 pub enum Fault {
     /// The proposal is refused, and this node leads from now on.
@@ -359,7 +360,7 @@ impl ShardGroup for Handle {
                 | Command::Delete { .. }
                 | Command::Activate { .. }
         );
-        let fault = write
+        let fault = (write || is_choice(&command))
             .then(|| self.group.state.lock().faults.pop_front())
             .flatten();
         match fault {

@@ -2,6 +2,7 @@
 
 mod backup;
 mod by_name;
+mod conflicts;
 mod deltas;
 mod erase;
 mod large;

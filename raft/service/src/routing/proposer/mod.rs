@@ -82,6 +82,11 @@ pub(crate) const fn is_idempotent(command: &Command) -> bool {
     }
 }
 
+/// Whether a command is the choice in a conflict. Once it is applied, a repetition finds no conflict.
+pub(crate) fn is_choice(command: &Command) -> bool {
+    matches!(command, Command::Replicate(ReplicationStep::Failover(step)) if matches!(**step, FailoverStep::ResolveConflict { .. }))
+}
+
 /// Has groups apply commands other than clients' writes.
 pub(crate) struct Proposer {
     node: Arc<LocalNode>,
@@ -110,16 +115,23 @@ impl Proposer {
 
     /// Has the group's leader carry out a command. Retries until there is an outcome or the deadline passes.
     /// A command for one slot follows it through a split. A batch of copies fails instead: its sender must divide it.
+    /// The choice in a conflict ends with [`TryError::Unknown`] if an earlier try may have applied it.
     pub(crate) async fn propose_to_group(
         &self,
         mut group: GroupId,
         command: &Command,
         deadline: Instant,
     ) -> Result<Outcome, TryError> {
-        let mut avoid = Vec::new();
+        let (mut avoid, mut may_have_chosen) = (Vec::new(), false);
         loop {
             let tried = self.try_propose(group, command, deadline, &mut avoid);
             let error = match tried.await {
+                Ok(Outcome::Rejected(rejection))
+                    if may_have_chosen
+                        && !matches!(rejection, Rejection::VersionMismatch { .. }) =>
+                {
+                    return Err(TryError::Unknown);
+                }
                 Ok(outcome) => return Ok(outcome),
                 Err(TryError::RecordsMoved(to)) => {
                     (group, avoid) = (to, Vec::new());
@@ -138,7 +150,11 @@ impl Proposer {
             {
                 return Err(error);
             }
-            retry_after(&self.node, error, deadline).await?;
+            may_have_chosen |= error == TryError::Unknown && is_choice(command);
+            match retry_after(&self.node, error, deadline).await {
+                Err(_) if may_have_chosen => return Err(TryError::Unknown),
+                paused => paused?,
+            }
             if is_split && let Some(slot) = shard::split::slot_of_command(command) {
                 group = self.node.links()?.present_group(group, slot)?;
             }
