@@ -5,6 +5,7 @@ mod by_name;
 mod conflicts;
 mod deltas;
 mod erase;
+mod keys_in_splits;
 mod large;
 mod list;
 mod list_sites;

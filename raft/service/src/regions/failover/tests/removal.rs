@@ -326,3 +326,40 @@ async fn a_region_that_is_given_up_stays_while_its_successor_is_lost() {
     assert_eq!(users.name(AP, session).await.as_deref(), Some("7"));
     assert_eq!(users.until_saved(AP, "shop").await, session);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_region_leaves_with_all_sessions_once_a_split_that_was_under_way_has_ended() {
+    for (copies, splitting) in [(NO_COPIES, EU), (STRICT, EU), (STRICT, US)] {
+        let (users, mut sessions) = Clients::new(copies, &[]).await;
+        // One for each half of the first shard.
+        for slot in [1, 4000] {
+            sessions.push(users.create_in_slot(slot).await);
+        }
+        let splitter = users.regions.splitter(splitting);
+        let split = splitter.publish(ShardId(0)).await;
+        until("the removal begins", async || {
+            users.act(US, "eu", RegionAction::Remove).await.ok()
+        })
+        .await;
+        until_passed(Duration::from_secs(1)).await;
+        splitter.divide(split);
+        let mut gone = Box::pin(users.until_eu_is_gone(&[]));
+        let waited = tokio::time::timeout(Duration::from_secs(20), &mut gone).await;
+        assert!(waited.is_err(), "the phase waits for the split");
+        splitter.finish(split).await;
+        gone.await;
+        users.regions.kill(EU);
+        users.regions.restart_first(AP).await;
+        for session in &sessions {
+            users.until_written(AP, *session, 7).await;
+        }
+        let list = interface::ListRequest::new(users.tenant, 100, REQUEST);
+        let service = users.regions.service(AP);
+        let listed = service.list(list, &NoPermit).await.unwrap().sessions;
+        sessions.sort_unstable();
+        assert_eq!(
+            Vec::from_iter(listed.iter().map(|row| row.session)),
+            sessions
+        );
+    }
+}
