@@ -96,14 +96,14 @@ impl Activations {
     }
 
     /// Records in the log that a session is read, if the tenant's spending cap permits it. While the disk is full, the
-    /// read is answered all the same, and recorded later.
+    /// read is answered all the same, and recorded later. Returns false if the session has ended or moved since it was read.
     pub(crate) async fn activate(
         &self,
         group: &Arc<dyn ShardGroup>,
         request: &ReadRequest,
         deadline: Instant,
         permit: &dyn RunPermit,
-    ) -> Result<(), TryError> {
+    ) -> Result<bool, TryError> {
         let key = SessionKey::new(request.tenant, request.session);
         let command = Command::Activate {
             tenant: key.tenant,
@@ -118,10 +118,10 @@ impl Activations {
                     time_left(deadline)?;
                     caps.prepare_again(group, key.tenant, deadline).await?;
                 }
-                Ok(_) => return Ok(()),
+                Ok(outcome) => return Ok(outcome != Outcome::Rejected(Rejection::NotFound)),
                 Err(ProposeError::DiskFull) => {
                     self.active.note(key);
-                    return Ok(());
+                    return Ok(true);
                 }
                 Err(ProposeError::Unknown) => {
                     return Err(TryError::NotReady(NotReadyReason::NoQuorum));

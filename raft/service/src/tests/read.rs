@@ -4,8 +4,10 @@ use interface::{NoPermit, Refused};
 use model::id::NodeId;
 use model::scope::KeyScope;
 use model::state::{Key, StateWrite};
+use tokio::time::timeout;
 
 use super::*;
+use crate::testing::Fault;
 
 fn expiring(region: &FakeRegion, seconds: u64) -> String {
     let at = region.clock.now().plus(Duration::from_secs(seconds));
@@ -285,5 +287,29 @@ async fn older_versions_are_read_as_they_were_where_the_plan_keeps_them() {
         assert_eq!(name(2, Some("four")).await, gone, "it had another tag then");
         let hidden = Err(Failure::Refused(Refused::NotFound));
         assert_eq!(name(2, Some("two")).await, hidden, "it has another tag now");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_read_of_a_month_is_refused_if_its_session_ends_before_it_is_billed() {
+    const DAY: u64 = 24 * 3600;
+    for is_deleted in [true, false] {
+        let region = region(1, 1);
+        let session = create_session(&region, &expiring(&region, 40 * DAY)).await;
+        region.clock.advance(Duration::from_secs(35 * DAY));
+        let delay = Duration::from_millis(100);
+        region.group(session).fault(Fault::Delay(delay));
+        let mut reading = Box::pin(read(&region, 1, session));
+        assert!(timeout(delay / 2, &mut reading).await.is_err());
+        if is_deleted {
+            delete(&region, session).await;
+        } else {
+            region.clock.advance(Duration::from_secs(10 * DAY));
+        }
+        match reading.await {
+            Err(Failure::Refused(Refused::NotFound)) if is_deleted => {}
+            Err(Failure::Refused(Refused::Expired { .. })) if !is_deleted => {}
+            other => panic!("{other:?}"),
+        }
     }
 }

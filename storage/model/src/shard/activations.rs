@@ -42,7 +42,7 @@ pub(super) fn record_activity(
     }
 }
 
-/// Records a read of a session. The read itself finds out if the session no longer exists.
+/// Records a read of a session. Rejects it if the session has ended or moved since: the reader then finds out which.
 pub(super) fn activate(
     state: &mut impl StateWrite,
     key: SessionKey,
@@ -52,9 +52,8 @@ pub(super) fn activate(
     let Some(Record::Live(mut live)) = Record::load(state, tenant, session)? else {
         return Ok(Outcome::Rejected(Rejection::NotFound));
     };
-    // The read gets an error, because the session has expired.
     if live.expires.is_some_and(|end| end <= now) {
-        return Ok(Outcome::Done { changed: 0 });
+        return Ok(Outcome::Rejected(Rejection::NotFound));
     }
     if !activation_rights::spend(state, tenant, Some(&live.active_months), now)? {
         return Ok(Outcome::Rejected(Rejection::NoActivationRight));

@@ -268,8 +268,10 @@ impl Reads {
                 // Check again: another region may have taken over in the meantime.
                 self.leases.may_serve(group.id(), live.feed_position)?;
                 // Activate last, because a refused read is not billed.
-                if activates {
-                    Box::pin(self.activations.activate(group, request, deadline, permit)).await?;
+                let activate = || self.activations.activate(group, request, deadline, permit);
+                if activates && !Box::pin(activate()).await? {
+                    // The answer would be free, and pass a spending cap. So the read takes effect after the session's end.
+                    return Box::pin(self.read_here(group, request, deadline, permit)).await;
                 }
                 Ok(answer)
             }
