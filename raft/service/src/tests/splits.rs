@@ -3,7 +3,7 @@
 use futures::future::join5;
 use interface::{JournalPositions, ListRequest, SearchRequest};
 use model::calendar::Month;
-use model::id::{GroupId, NodeId};
+use model::id::{GroupId, NodeId, RegionId};
 use model::shard::IdempotencyTag;
 use model::tenant::service::Tenancy as _;
 use tokio::time::{Instant, timeout};
@@ -151,6 +151,64 @@ async fn a_list_and_a_search_have_each_session_once_although_shards_split_betwee
         Vec::from_iter(later.sessions.iter().map(|row| row.session)),
         sessions[17..19]
     );
+}
+
+/// The ids of a list from this page to its end.
+async fn listed_from(region: &FakeRegion, mut list: ListRequest) -> Vec<SessionId> {
+    let (service, mut ids) = (region.service(1), Vec::new());
+    loop {
+        let page = service.list(list.clone(), &NoPermit).await.unwrap();
+        ids.extend(page.sessions.iter().map(|row| row.session));
+        if page.next.is_none() {
+            return ids;
+        }
+        (list.after, list.offset) = (page.next, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cursors_and_offsets_from_before_a_split_hold_for_sessions_of_a_region_that_has_left() {
+    let region = region(1, 1);
+    let service = region.service(1);
+    for number in 0..24 {
+        let born = RegionId::new(number % 3).unwrap();
+        let id = SessionId::new(born, Slot::wrapping(number * 680), secret::random());
+        let homes = &service.parts.core.homes.home_cache;
+        homes.learn(id, region.region(), 0);
+        let create = WriteOp::Create(blob(r#"{"name":"a"}"#));
+        region.write(1, write(&region, id, create)).await.unwrap();
+    }
+    let all = listed_from(&region, page(100)).await;
+    assert!(all.len() == 24 && !all.is_sorted());
+    let mut cursors = vec![None];
+    for limit in 1..24 {
+        cursors.push(service.list(page(limit), &NoPermit).await.unwrap().next);
+    }
+    for parent in [0, 2, 3] {
+        region.splitter().split(ShardId(parent)).await;
+        for (at, after) in cursors.iter().copied().enumerate() {
+            for (offset, name) in [
+                (0, None),
+                (5, None),
+                (11, None),
+                (0, Some("a")),
+                (5, Some("a")),
+            ] {
+                let list = ListRequest {
+                    after,
+                    offset,
+                    name: name.map(str::to_owned),
+                    ..page(4)
+                };
+                let rest = &all[all.len().min(at + offset)..];
+                assert_eq!(
+                    listed_from(&region, list).await,
+                    rest,
+                    "{at} {offset} {name:?}"
+                );
+            }
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
-//! Merges the shards' parts to a page over several regions, or of a region with splits, in order of the sessions' ids.
+//! Merges parts in order of the sessions' ids: those of several regions, or of the shards that come from one by splits.
 //!
 //! Sessions move between regions while a client lists them page by page. An id never changes, so a session that exists
 //! throughout is on the page to which its id belongs, wherever it lives.
@@ -16,14 +16,14 @@ use model::limits::MAX_LIST;
 use tokio::time::Instant;
 
 use super::moved::{PageDraft, part_of};
-use super::{Counted, Lists, listed};
+use super::{Counted, Lists, listed, live_in};
 use crate::error::TryError;
 use crate::node::local_node::LocalNode;
 use crate::routing::deadline::time_left;
 use crate::routing::links::{Links, group_in_region};
 use crate::routing::router::query::{GroupQuery, LARGE_QUERY, Queried};
 use crate::routing::shards::Shard;
-use crate::routing::wire::payloads::{PartRequest, Row};
+use crate::routing::wire::payloads::{Part, PartRequest, Row};
 
 /// Rows that a shard is asked for first, if another shard has most of the next sessions.
 const FIRST_ROWS: usize = 16;
@@ -102,7 +102,7 @@ impl<'a> Merge<'a> {
     }
 
     /// The sessions after an id, `most` at most.
-    async fn read(mut self, after: Option<SessionId>, most: usize) -> Result<PageDraft, TryError> {
+    async fn read(&mut self, after: Option<SessionId>, most: usize) -> Result<PageDraft, TryError> {
         let mut rows = BTreeMap::new();
         while rows.len() < most {
             let wanted = (most - rows.len()).min(MAX_LIST);
@@ -215,7 +215,7 @@ impl Lists {
         deadline: Instant,
     ) -> Result<ListReply, TryError> {
         let is_filtered = request.is_filtered();
-        let total: u64 = counted.iter().map(|(_, counted)| counted.live).sum();
+        let total = live_in(&counted);
         let mut page = ListReply {
             total: if is_filtered { 0 } else { total },
             ..ListReply::default()
@@ -230,15 +230,14 @@ impl Lists {
             return Ok(page);
         }
         if skip > 0 && !is_filtered {
-            after = self.skip(&groups, request, after, skip, deadline).await?;
-            skip = 0;
-            if after.is_none() {
+            (after, skip) = self.skip(&groups, request, after, skip, deadline).await?;
+            if skip > 0 {
                 return Ok(page);
             }
         }
         // The offset is applied after the sessions that have moved are added.
         let most = request.limit.min(MAX_LIST).saturating_add(skip);
-        let merge = Merge::new(self, links, request, counted, after, deadline);
+        let mut merge = Merge::new(self, links, request, counted, after, deadline);
         let mut draft = merge.read(after, most).await?;
         if links.directory.has_other_regions() {
             self.add_moved(links, request, &groups, &mut draft, deadline)
@@ -263,7 +262,39 @@ impl Lists {
         Ok(page)
     }
 
-    /// Skips `count` sessions after one, and returns the last of them. `None` if no session follows.
+    /// The part that one shard would have if it had not been split into these.
+    pub(super) async fn merged_part(
+        &self,
+        links: &Links,
+        request: &ListRequest,
+        counted: Vec<(Shard, Counted)>,
+        wanted: PartRequest,
+        deadline: Instant,
+    ) -> Result<Part, TryError> {
+        let (mut after, mut skip) = (wanted.after, wanted.skip);
+        let mut part = Part::default();
+        if skip > 0 && !wanted.is_filtered() {
+            let groups: Vec<Shard> = counted.iter().map(|(shard, _)| *shard).collect();
+            (after, skip) = self.skip(&groups, request, after, skip, deadline).await?;
+            (part.skipped, part.scanned) = (wanted.skip - skip, wanted.skip - skip);
+            if skip > 0 {
+                return Ok(part);
+            }
+        }
+        let mut merge = Merge::new(self, links, request, counted, after, deadline);
+        // Each shard gets a turn in the first round, however few records are left.
+        let scan = wanted.scan.saturating_sub(part.scanned).max(1);
+        merge.scan = scan;
+        let draft = merge.read(after, wanted.limit.saturating_add(skip)).await?;
+        let newest = draft.rows.last_key_value().map(|(session, _)| *session);
+        part.scanned += scan - merge.scan;
+        part.skipped += skip.min(draft.rows.len());
+        (part.last, part.more) = (draft.end.or(newest).or(after), !merge.is_over());
+        part.rows = draft.rows.into_values().skip(skip).collect();
+        Ok(part)
+    }
+
+    /// Skips `count` sessions after one. Returns the last of them, and how many are left to skip because none follows.
     async fn skip(
         &self,
         groups: &[Shard],
@@ -271,7 +302,7 @@ impl Lists {
         mut after: Option<SessionId>,
         mut count: usize,
         deadline: Instant,
-    ) -> Result<Option<SessionId>, TryError> {
+    ) -> Result<(Option<SessionId>, usize), TryError> {
         loop {
             let parts = self.ids_after(groups, request, after, count, deadline);
             let mut parts = parts.await?;
@@ -288,11 +319,11 @@ impl Lists {
             ids.sort_unstable();
             ids.dedup();
             if let Some(last) = ids.get(count - 1) {
-                return Ok(Some(*last));
+                return Ok((Some(*last), 0));
             }
             count -= ids.len();
             if complete_to.is_none() {
-                return Ok(None);
+                return Ok((None, count));
             }
             after = complete_to;
         }

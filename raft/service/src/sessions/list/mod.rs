@@ -1,8 +1,9 @@
 //! Lists a page of a tenant's sessions.
 //!
-//! First, every shard is brought up to date and counted, all at the same time. In one region, the shards are then read
-//! in order until the page is full ([`Lists::page`]). Over several regions, and after a split, their parts are merged in
-//! order of the sessions' ids (`merge.rs`). So a cursor holds while sessions move (`moved.rs`) or shards split.
+//! First, every shard is brought up to date and counted, all at the same time. In one region, the shards with which it
+//! was founded are then read in order until the page is full, each merged with those that were split off it. Over several
+//! regions, all parts are merged in order of the sessions' ids (`merge.rs`). So a cursor holds while sessions move
+//! (`moved.rs`) or shards split.
 //!
 //! The records that are read and the bytes of one shard's part are limited. At a limit, the page ends early and names
 //! the session after which to continue.
@@ -19,15 +20,16 @@ mod sites;
 
 pub(crate) use scan::ids;
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 
 use futures::future::try_join_all;
 use interface::{Cursor, Failure, ListReply, ListRequest, ListedSession, RunPermit};
 use model::format::Format;
-use model::id::{GroupId, SessionId, TenantId};
+use model::id::{GroupId, SessionId, Slot, TenantId};
 use model::limits::MAX_LIST;
-use model::placement::ShardTable;
+use model::placement::{ShardTable, founding_shard};
 use model::scope::KeyScope;
 use model::shard::{self, IndexToken, ShardHead};
 use tokio::time::Instant;
@@ -81,6 +83,29 @@ struct Counted {
 fn has_several_regions(groups: &[Shard]) -> bool {
     let region = |shard: &Shard| shard.region();
     groups.first().and_then(region) != groups.last().and_then(region)
+}
+
+/// Groups shards by the founding shard that had their slots.
+fn by_founding_shard(
+    links: &Links,
+    counted: Vec<(Shard, Counted)>,
+) -> Result<BTreeMap<GroupId, Vec<(Shard, Counted)>>, TryError> {
+    let mut grouped: BTreeMap<GroupId, Vec<_>> = BTreeMap::new();
+    for (shard, counted) in counted {
+        let founder = match shard.region().zip(shard.slots) {
+            Some((region, slots)) => {
+                let founded = links.table(region)?.founded();
+                GroupId::Shard(region, founding_shard(Slot::wrapping(slots.first), founded))
+            }
+            None => shard.group,
+        };
+        grouped.entry(founder).or_default().push((shard, counted));
+    }
+    Ok(grouped)
+}
+
+fn live_in(shards: &[(Shard, Counted)]) -> u64 {
+    shards.iter().map(|(_, counted)| counted.live).sum()
 }
 
 /// The cursor of a page that ends with this session of a group.
@@ -153,29 +178,23 @@ impl Lists {
             .iter()
             .map(|shard| self.count(&links, *shard, request.tenant, deadline));
         let counts = try_join_all(counts).await?;
-        let has_splits = groups.iter().any(|shard| shard.slots.is_some());
+        let counted = groups.into_iter().zip(counts).collect();
         // Since this format, every node answers the queries that a merge needs.
-        if has_splits
-            || has_several_regions(&all) && self.node.writes_format(Format::DROP_CHUNKS)?
-        {
-            let counted = groups.into_iter().zip(counts).collect();
+        if has_several_regions(&all) && self.node.writes_format(Format::DROP_CHUNKS)? {
             return self.merged_page(&links, request, counted, deadline).await;
         }
-        self.page_by_shard(&links, request, &groups, &counts, deadline)
-            .await
+        self.page_by_shard(&links, request, counted, deadline).await
     }
 
-    /// A page whose sessions are in order of their shards, then of their ids.
+    /// A page whose sessions are in order of their founding shards, then of their ids.
     async fn page_by_shard(
         &self,
         links: &Links,
         request: &ListRequest,
-        groups: &[Shard],
-        counts: &[Counted],
+        counted: Vec<(Shard, Counted)>,
         deadline: Instant,
     ) -> Result<ListReply, TryError> {
         let filtered = request.is_filtered();
-        // The table may have got its first split since `groups` was made.
         let begin = |after: Cursor| {
             let founded = links.table_for(after.session, after.region)?.founded();
             Ok::<_, TryError>(ShardTable::new(founded).group_of(after.session, after.region))
@@ -183,11 +202,7 @@ impl Lists {
         let first = request.after.map(begin);
         let first = first.transpose()?;
         let mut page = ListReply {
-            total: if filtered {
-                0
-            } else {
-                counts.iter().map(|counted| counted.live).sum()
-            },
+            total: if filtered { 0 } else { live_in(&counted) },
             ..ListReply::default()
         };
         if request.limit == 0 {
@@ -198,11 +213,12 @@ impl Lists {
         let mut scan = self.node.config.max_list_records;
         let limit = request.limit.min(MAX_LIST);
         // The region that the cursor names may be lost by now. Its sessions then live in other regions.
-        let from = groups.partition_point(|shard| Some(shard.group) < first);
-        for (at, (shard, counted)) in groups.iter().zip(counts).enumerate().skip(from) {
-            let after = request.after.filter(|_| first == Some(shard.group));
+        let mut founders = by_founding_shard(links, counted)?;
+        founders.retain(|founder, _| Some(*founder) >= first);
+        while let Some((founder, shards)) = founders.pop_first() {
+            let after = request.after.filter(|_| first == Some(founder));
             let after = after.map(|after| after.session);
-            let live = usize::try_from(counted.live).unwrap_or(usize::MAX);
+            let live = usize::try_from(live_in(&shards)).unwrap_or(usize::MAX);
             if live == 0 || !filtered && after.is_none() && skip >= live {
                 skip -= if filtered { 0 } else { live };
                 continue;
@@ -214,16 +230,20 @@ impl Lists {
                 scan: scan + if filtered { 0 } else { skip.min(live) },
                 ..moved::part_of(request, after, time_left(deadline)?)
             };
-            let part = self.part(links, *shard, *counted, part, deadline).await?;
+            let part = if let [(shard, counted)] = shards[..] {
+                self.part(links, shard, counted, part, deadline).await?
+            } else {
+                Box::pin(self.merged_part(links, request, shards, part, deadline)).await?
+            };
             skip -= part.skipped;
             scan = scan.saturating_sub(part.scanned - if filtered { 0 } else { part.skipped });
-            last = cursor(shard.group, part.last).or(last);
+            last = cursor(founder, part.last).or(last);
             if filtered {
                 let matches = part.rows.len() + part.skipped;
                 page.total += u64::try_from(matches).unwrap_or(u64::MAX);
             }
             page.sessions.extend(part.rows.into_iter().map(listed));
-            let later = counts[at + 1..].iter().any(|counted| counted.live > 0);
+            let later = founders.values().any(|shards| live_in(shards) > 0);
             let full = page.sessions.len() >= limit || scan == 0;
             if part.more || full && later {
                 page.next = last;
