@@ -1,8 +1,8 @@
 //! `TenantKey`, `RewrapKeys`: the encryption keys of tenants and their sessions.
 //!
-//! A session's key is random and wrapped by its tenant's key. That one is random too, belongs to this shard alone, and
-//! is wrapped by the cluster's master key. The proposer of a command wraps the keys. `apply` never has a key that opens
-//! them.
+//! A session's key is random and wrapped by its tenant's key. That one is random too, and is wrapped by the cluster's
+//! master key. Each shard has its own, but the halves of a split share it until the next rotation. The proposer of a
+//! command wraps the keys. `apply` never has a key that opens them.
 //!
 //! Invariants:
 //! - A session's key is accepted only if the tenant's newest key wraps it. So once no session needs an older key, none
