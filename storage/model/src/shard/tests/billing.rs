@@ -125,7 +125,7 @@ fn failed_requests_and_deletions_are_not_billed() {
     shard.now = at("2026-12-10T00:00:00Z");
     assert_eq!(
         shard.read(session(1)),
-        Outcome::Done { changed: 0 },
+        Outcome::Rejected(Rejection::NotFound),
         "it has expired"
     );
     assert_rejected(&shard.read(session(3)), Rejection::NotFound);
