@@ -31,7 +31,7 @@ struct Args {
     #[arg(long, default_value_t = 1)]
     nodes: u16,
     /// Numbers of shards to measure, each in a new region.
-    #[arg(long, value_delimiter = ',', default_values_t = [1, 2, 4, 8, 16, 32, 64])]
+    #[arg(long, value_delimiter = ',', default_values_t = [1, 3, 6, 16, 64])]
     shards: Vec<u16>,
     /// Number of sessions in each region for `--shards`. These regions have three nodes.
     #[arg(long, default_value_t = 10_000)]
@@ -59,7 +59,7 @@ struct Args {
     port: u16,
 }
 
-/// Default number of shards of a region.
+/// Number of shards of the region for `--sessions`.
 const SHARDS: u16 = 6;
 
 fn main() -> ExitCode {

@@ -73,7 +73,7 @@ impl Cluster {
             program: program.into(),
             folder: folder.path().to_owned(),
             nodes: 3,
-            args: Vec::new(),
+            args: vec![format!("--set=cluster.shards={}", crate::SHARDS)],
             variables: Vec::new(),
             _reserved: (ports, folder),
         }

@@ -24,6 +24,9 @@ pub use rustix::process::Signal;
 /// How long a condition may take to come true. The limit is long, because the machine may be busy.
 pub const LIMIT: Duration = Duration::from_secs(60);
 
+/// The shards with which a region of the tests begins: two for each of three nodes to lead, and one for each of five.
+pub const SHARDS: u16 = 6;
+
 /// Calls `ask` until it returns a value. Fails after [`LIMIT`].
 pub async fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
     let began = Instant::now();

@@ -16,6 +16,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use environment::secrets;
+use kit::SHARDS;
 use model::id::NodeId;
 use raft::transport::ca::{Authority, ClusterName, Validity};
 
@@ -118,7 +119,7 @@ impl ClusterFiles {
         let mut text = format!(
             "data = \"{}\"\nworker_threads = 1\n\n[listen]\nhttp = \"{address}:{HTTP}\"\nadmin = \"{address}:{ADMIN}\"\n\
              peer = \"{address}:{PEER}\"\n\n[secrets]\nidentity = \"{}\"\nmaster_key = \"{}\"\ncluster_secret = \"{}\"\n\
-             api_key = \"{}\"\n\n[cluster]\nname = \"{NAME}\"\n",
+             api_key = \"{}\"\n\n[cluster]\nname = \"{NAME}\"\nshards = {SHARDS}\n",
             self.data(node).display(),
             self.identity(node).display(),
             secret("master-key"),

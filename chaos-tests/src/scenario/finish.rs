@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::future::join_all;
+use kit::SHARDS;
 use model::id::SessionId;
-use model::limits::DEFAULT_SHARDS;
 use model::placement::ShardTable;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
@@ -74,7 +74,7 @@ impl Scenario {
             ..self.client(self.target.gateways())
         };
         let table = self.target.table().await;
-        let table = table.unwrap_or_else(|| ShardTable::new(DEFAULT_SHARDS));
+        let table = table.unwrap_or_else(|| ShardTable::new(SHARDS));
         self.write_everywhere(&client, &table, &mut audit).await;
         self.note("a write in each shard");
         for load in &mut self.loads {
@@ -98,7 +98,7 @@ impl Scenario {
         );
         let now = self.history.now();
         self.end_faults(now);
-        self.conclude(audit, &ShardTable::new(DEFAULT_SHARDS), now);
+        self.conclude(audit, &ShardTable::new(SHARDS), now);
     }
 
     fn end_faults(&self, at: u64) {

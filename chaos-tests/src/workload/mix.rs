@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kit::SHARDS;
 use model::id::{SessionId, Version};
-use model::limits::DEFAULT_SHARDS;
 use model::placement::founding_shard;
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng};
@@ -199,7 +199,7 @@ struct SessionPool {
 impl SessionPool {
     /// Picks a session: first a shard, so that all shards have the same load, then a session in it.
     fn pick(&self, dice: u32) -> Option<&KnownSession> {
-        let shards = u32::from(DEFAULT_SHARDS);
+        let shards = u32::from(SHARDS);
         let own = self.of_shard(dice % shards);
         let all = || self.sessions.iter().collect();
         let among = if own.is_empty() { all() } else { own };
@@ -220,7 +220,7 @@ impl SessionPool {
 
     /// Whether a shard has fewer than [`MIN_IN_SHARD`] sessions.
     fn has_empty_shard(&self) -> bool {
-        let mut shards = 0..u32::from(DEFAULT_SHARDS);
+        let mut shards = 0..u32::from(SHARDS);
         shards.any(|shard| self.of_shard(shard).len() < MIN_IN_SHARD)
     }
 }
@@ -228,7 +228,7 @@ impl SessionPool {
 /// The shard that had a session when its region was founded. The halves of a split share its load.
 fn shard_of_id(id: &str) -> Option<u32> {
     let id: SessionId = id.parse().ok()?;
-    Some(u32::from(founding_shard(id.slot(), DEFAULT_SHARDS).0))
+    Some(u32::from(founding_shard(id.slot(), SHARDS).0))
 }
 
 struct Shared {

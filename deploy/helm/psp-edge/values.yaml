@@ -17,7 +17,7 @@ image:
 cluster:
   name: psp-edge # In the certificates.
   regionName: local
-  shards: 12 # The number with which the region begins. It splits them as it grows.
+  shards: 3 # The number with which the region begins. It splits them as it grows.
 
 # Names of secrets of your own. A Job makes each one that is not named here, once.
 existingSecrets:

@@ -57,8 +57,8 @@ pub const MAX_BATCH_BYTES: usize = 1024 * 1024;
 pub const MAX_VALUE_BYTES: usize = 8 * 1024 * 1024;
 /// Maximum number of sessions in one page of a list.
 pub const MAX_LIST: usize = 1000;
-/// Shards of a region, unless its configuration says otherwise.
-pub const DEFAULT_SHARDS: u16 = 6;
+/// Shards with which a region begins, unless its configuration says otherwise: one for each of three nodes to lead.
+pub const DEFAULT_SHARDS: u16 = 3;
 
 const _: () = assert!(MAX_CHUNKS * MAX_CHUNK_BYTES > MAX_DOCUMENT_BYTES + MAX_DOCUMENT_BYTES / 100);
 const _: () = assert!(MAX_CHUNK_BYTES + 64 * 1024 < MAX_VALUE_BYTES);

@@ -110,7 +110,7 @@ impl Play {
     /// If that takes too long. The message has the state that each node reports.
     pub(crate) async fn until_serves(&self) -> Duration {
         let target = self.rig.target();
-        let shards = usize::from(target.shards().await.unwrap_or(6));
+        let shards = usize::from(target.shards().await.unwrap_or(kit::SHARDS));
         let from = tokio::time::Instant::now();
         let mut period = tokio::time::interval(Duration::from_millis(20));
         loop {

@@ -15,7 +15,7 @@ use chaos_tests::rig::image::flip;
 use chaos_tests::scenario::Rules;
 use chaos_tests::workload::Mix;
 use futures::future::join_all;
-use model::limits::DEFAULT_SHARDS;
+use kit::SHARDS;
 use model::status::GroupStatus;
 use rand::Rng as _;
 
@@ -140,9 +140,7 @@ async fn check_damage_that_is_scrubbed(
 async fn store_cold(play: &Play, client: &ScenarioClient) -> Vec<String> {
     let mut cold = Vec::new();
     let mut of_shard: BTreeMap<String, usize> = BTreeMap::new();
-    while of_shard.len() < usize::from(DEFAULT_SHARDS)
-        || of_shard.values().any(|it| *it < COLD_SESSIONS)
-    {
+    while of_shard.len() < usize::from(SHARDS) || of_shard.values().any(|it| *it < COLD_SESSIONS) {
         let created = (0..CONCURRENCY).map(|_| client.create(COLD_BYTES, None));
         for (group, session) in join_all(created).await {
             *of_shard.entry(group).or_default() += 1;

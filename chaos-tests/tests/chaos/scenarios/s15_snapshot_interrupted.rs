@@ -22,8 +22,8 @@ use chaos_tests::rig::DATA_FOLDER;
 use chaos_tests::rig::link::LinkSpec;
 use chaos_tests::scenario::Rules;
 use futures::future::join_all;
+use kit::SHARDS;
 use model::id::GroupId;
-use model::limits::DEFAULT_SHARDS;
 use rand::Rng as _;
 
 use crate::scenarios::play::Play;
@@ -115,7 +115,7 @@ async fn until_purged(
     nodes: [usize; 2],
 ) -> BTreeMap<String, u64> {
     let mut written: BTreeMap<String, u64> = BTreeMap::new();
-    while written.len() < usize::from(DEFAULT_SHARDS)
+    while written.len() < usize::from(SHARDS)
         || written.values().any(|bytes| *bytes < WRITTEN_BYTES)
     {
         let created = (0..CONCURRENCY).map(|_| client.create(SESSION_BYTES, None));
@@ -156,7 +156,7 @@ async fn purged(
             *least = group.snapshot_index.min(*least);
         }
     }
-    (offered.len() == usize::from(DEFAULT_SHARDS)).then_some(offered)
+    (offered.len() == usize::from(SHARDS)).then_some(offered)
 }
 
 /// Slow links from the other nodes to this one.

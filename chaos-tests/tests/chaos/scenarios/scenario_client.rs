@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use chaos_tests::history::{Action, Operation};
 use chaos_tests::workload::{Client, ClientRequest};
+use kit::SHARDS;
 use model::id::SessionId;
-use model::limits::DEFAULT_SHARDS;
 use model::placement::ShardTable;
 use tokio::time::Instant;
 
@@ -84,7 +84,7 @@ impl ScenarioClient {
         let (created, _) = self.client.perform(create).await;
         assert!(created.is_acknowledged(), "{created:?}");
         let id: SessionId = created.session.parse().expect("a session's id");
-        let group = ShardTable::new(DEFAULT_SHARDS).group_of(id, id.birth_region());
+        let group = ShardTable::new(SHARDS).group_of(id, id.birth_region());
         (group.to_string(), created.session)
     }
 
@@ -94,7 +94,7 @@ impl ScenarioClient {
         ends: Option<Duration>,
     ) -> BTreeMap<String, String> {
         let mut found = BTreeMap::new();
-        while found.len() < usize::from(DEFAULT_SHARDS) {
+        while found.len() < usize::from(SHARDS) {
             let (group, session) = self.create(SMALL_BYTES, ends).await;
             found.insert(group, session);
         }

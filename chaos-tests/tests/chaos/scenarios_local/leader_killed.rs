@@ -34,7 +34,7 @@ async fn leaders_are_killed_every_two_seconds_and_clients_that_retry_see_no_fail
         let injected = signal(&cluster, &scenario, victim, Signal::KILL).await;
         scenario.fault(&label, &injected);
         scenario.record_coverage(format!("{label}: it led {count} shards"), count > 0);
-        let shards = usize::from(model::limits::DEFAULT_SHARDS);
+        let shards = usize::from(kit::SHARDS);
         let moved = scenario
             .until(
                 "other nodes lead all shards",

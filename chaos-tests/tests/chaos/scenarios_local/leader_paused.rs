@@ -61,7 +61,7 @@ async fn a_leader_paused_beyond_its_lease_gives_no_stale_answer() {
         scenario.until_passed(PAUSE).await;
         let led = leaderships(&target).await;
         let moved = led.values().sum::<usize>();
-        let shards = usize::from(model::limits::DEFAULT_SHARDS);
+        let shards = usize::from(kit::SHARDS);
         scenario.record_coverage(
             format!("{label}: other nodes led {moved} shards before it resumed"),
             moved == shards,

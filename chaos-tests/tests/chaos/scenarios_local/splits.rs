@@ -204,8 +204,7 @@ async fn six_shards_become_24_while_nodes_are_killed_and_no_request_fails() {
         // A session may be born in the second region, and then follows its users.
         moves: true,
         failures_allowed: false,
-        budget: Duration::from_secs(20),
-        attempt: Duration::from_secs(5),
+        budget: Duration::from_secs(5),
         recovery: Duration::from_secs(30),
         min_writes_under_fault: 20,
         ..Rules::default()

@@ -30,7 +30,7 @@ pub struct ClusterConfig {
     #[serde(default = "default_region_name")]
     pub region_name: String,
     /// Number of shards with which the region begins, 1 to 256. Used only when the cluster is created: splits add shards
-    /// later, and this key need not follow. Default: `6`.
+    /// later, and this key need not follow. Default: `3`.
     #[serde(default = "default_shards")]
     pub shards: u16,
     /// Whether shards are split without an operator: when one is too large or too busy, or the autoscaler needs more.
@@ -101,7 +101,7 @@ pub struct OtherRegion {
     pub id: u16,
     /// Name of the region, for people.
     pub name: String,
-    /// Number of shards with which the region begins, 1 to 256: the `cluster.shards` of its nodes. Default: `6`.
+    /// Number of shards with which the region begins, 1 to 256: the `cluster.shards` of its nodes. Default: `3`.
     #[serde(default = "default_shards")]
     pub shards: u16,
 }

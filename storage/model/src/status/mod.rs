@@ -224,7 +224,7 @@ pub struct RegionRequest {
     pub region: String,
     /// The action.
     pub act: RegionAction,
-    /// With `add`: its number of shards. The default is 6.
+    /// With `add`: its number of shards. The default is 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<u16>,
     /// With `add`: the number of nodes that found it. The default is 3.

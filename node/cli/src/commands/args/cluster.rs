@@ -76,7 +76,7 @@ pub(crate) enum RegionCommand {
         /// Name of the region: 1 to 40 of a-z, 0-9 and inner hyphens.
         region: String,
         /// Its number of shards.
-        #[arg(long, default_value_t = 6)]
+        #[arg(long, default_value_t = model::limits::DEFAULT_SHARDS)]
         shards: u16,
         /// The number of nodes that found it.
         #[arg(long, default_value_t = 3)]

@@ -16,6 +16,7 @@ use interface::Refused;
 use metrics::gauge;
 use model::format::Format;
 use model::id::RegionId;
+use model::limits::DEFAULT_SHARDS;
 use model::meta::{
     LOSS_TIMEOUT, MetaCommand, MetaOutcome, MetaState, PhaseCommand, RENEW_INTERVAL, RegionCommand,
     RegionRecord, tenants,
@@ -28,8 +29,7 @@ use crate::error::TryError;
 use crate::node::background::{Job, Turn, next_ended};
 use crate::regions::leases::ClockRate;
 
-/// The shards and the first nodes of a region that is added, unless the request names them.
-const DEFAULT_SHARDS: u16 = 6;
+/// The first nodes of a region that is added, unless the request names them.
 const DEFAULT_NODES: u16 = 3;
 /// Most tenants that a refusal names.
 const MAX_NAMED_TENANTS: usize = 10;
