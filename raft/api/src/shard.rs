@@ -177,7 +177,8 @@ pub trait Topology: Send + Sync + 'static {
         vec![self.region()]
     }
 
-    /// The table of one of [`Self::regions`]. Called for each request, so it must be fast.
+    /// The table of one of [`Self::regions`]. `None` for all while the node has no cluster map. Called for each request, so
+    /// it must be fast.
     fn shard_table(&self, region: model::id::RegionId) -> Option<ShardTable>;
 
     /// Whether there are other regions than this node's. Called for each request, so it must be fast.

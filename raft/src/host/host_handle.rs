@@ -135,13 +135,11 @@ impl Topology for WeakHost {
     }
 
     fn shard_table(&self, region: RegionId) -> Option<ShardTable> {
-        let map = self.host.upgrade().map(|host| host.cluster.map());
-        let record = map.as_ref().and_then(|map| map.regions.get(&region));
-        if region == self.region {
-            return Some(record.map_or_else(|| ShardTable::new(self.shards), RegionRecord::table));
-        }
+        // Not from `cluster.shards`: the region may have been founded with another number.
+        let map = self.host.upgrade()?.cluster.map();
+        let record = map.regions.get(&region);
         record
-            .filter(|_| map.as_ref().is_some_and(|map| !map.is_founding(region)))
+            .filter(|_| region == self.region || !map.is_founding(region))
             .map(RegionRecord::table)
     }
 

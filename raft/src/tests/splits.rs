@@ -174,6 +174,23 @@ async fn a_replica_that_skips_the_split_gets_the_child_as_a_snapshot_and_votes_i
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_without_a_cluster_map_takes_no_table_from_its_configuration() {
+    let mut cluster = Cluster::new(5, 3, 2);
+    let table = |cluster: &Cluster| {
+        let topology = cluster.host(NODES[0]).handle().topology;
+        topology.shard_table(region())
+    };
+    cluster.start(NODES[0]).await.unwrap();
+    assert_eq!(table(&cluster), None);
+    for node in &NODES[1..] {
+        cluster.start(*node).await.unwrap();
+    }
+    let has_table = |cluster: &Cluster| table(cluster) == Some(ShardTable::new(2));
+    cluster.until("the map has the table", has_table).await;
+    cluster.stop_all().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_disk_without_room_to_open_the_child_ends_no_node_and_opens_it_when_it_has_room() {
     let mut cluster = one_shard(Cluster::new(4, 3, 1)).await;
     let full = NODES[2];

@@ -32,6 +32,10 @@ impl Links {
         home: RegionId,
     ) -> Result<ShardTable, TryError> {
         let table = self.directory.shard_table(home);
+        if table.is_none() {
+            // A node that lacks the table of its own region has no cluster map, and cannot tell.
+            self.table(self.directory.region().0)?;
+        }
         Ok(table
             .filter(|_| session.is_well_formed())
             .ok_or(Refused::NotFound)?)
