@@ -241,8 +241,8 @@ impl Decider {
     /// failure, the next decision that finds the nodes overloaded asks again.
     pub(super) async fn ask_for_shards(&self, survey: &Survey, cluster: &dyn Membership) {
         let has_provider = self.config.provider != ProviderKind::None;
-        let needed =
-            |decision| shards_for(decision, &survey.nodes, survey.founded_shards, has_provider);
+        let (nodes, founded) = (&survey.nodes, survey.founded_shards);
+        let needed = |decision| shards_for(&self.policy, decision, nodes, founded, has_provider);
         let needed = self.nodes.decision.as_ref().and_then(needed);
         let Some(shards) = needed.filter(|shards| *shards > survey.wanted_shards) else {
             return;

@@ -150,20 +150,25 @@ pub fn decide_nodes(policy: &Policy, nodes: &Nodes, pace: &mut Pace, now: Durati
 /// The number of shards that a region should ask for after this decision on its nodes, if that is more than it has. It
 /// doubles the number with which the region was `founded`, so that all shards are equally wide.
 ///
-/// Shards are never merged, so only nodes that are needed count. Without `has_provider`, the wanted ones may never come,
-/// and only the present ones count.
+/// Shards are never merged, so only nodes that are needed count: for the average's sake, or for an overloaded node's.
+/// Without `has_provider`, the wanted ones may never come, and only the present ones count.
 #[must_use]
 pub fn shards_for(
+    policy: &Policy,
     decision: &Decision,
     nodes: &Nodes,
     founded: u16,
     has_provider: bool,
 ) -> Option<u16> {
+    // Nodes with nothing to lead keep the average low, however busy the leaders are.
+    let is_overloaded = |usage: &Usage| usage.cpu > policy.cpu.saturating_add(policy.cpu / 10);
+    let has_overloaded = nodes.usage.iter().any(is_overloaded);
     let is_needed = match decision.cause {
         Cause::Above(_) => true,
         Cause::Most => decision.wanted == decision.present,
-        Cause::Least => decision.wanted > decision.present && has_provider,
-        Cause::Fits | Cause::Below | Cause::Pause | Cause::Fault => false,
+        Cause::Least if decision.wanted > decision.present => has_provider,
+        Cause::Least | Cause::Fits | Cause::Below => has_overloaded,
+        Cause::Pause | Cause::Fault => false,
     };
     let leaders = if has_provider {
         decision.wanted

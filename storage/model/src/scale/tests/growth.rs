@@ -204,7 +204,7 @@ impl Region {
             fault: is_changing.then(|| "a step is under way".to_owned()),
         };
         let decision = decide_nodes(&GROWING, &nodes, &mut self.pace, self.now);
-        let shards = shards_for(&decision, &nodes, 3, true);
+        let shards = shards_for(&GROWING, &decision, &nodes, 3, true);
         self.wanted_shards = self.wanted_shards.max(shards.unwrap_or(0));
         if decision.wanted > nodes.count {
             self.order = Some((decision.wanted, self.now + START));

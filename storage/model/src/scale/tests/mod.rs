@@ -143,7 +143,7 @@ fn shards_double_for_the_nodes_that_a_load_needs_and_for_no_others() {
             may_split: true,
             ..busy(count, cpu)
         };
-        shards_for(&settled(&POLICY, &nodes), &nodes, 3, has_provider)
+        shards_for(&POLICY, &settled(&POLICY, &nodes), &nodes, 3, has_provider)
     };
     assert_eq!(shards(3, 700, true), None);
     assert_eq!(shards(3, 1000, true), Some(6));
@@ -153,6 +153,27 @@ fn shards_double_for_the_nodes_that_a_load_needs_and_for_no_others() {
     assert_eq!(shards(30, 1000, true), Some(48));
     assert_eq!(shards(9, 10, true), None);
     assert_eq!(shards(32, 10, true), None);
+}
+
+#[test]
+fn idle_nodes_get_shards_to_lead_when_a_leader_is_overloaded() {
+    for (min_nodes, has_provider) in [(3, false), (3, true), (12, true)] {
+        let policy = Policy {
+            min_nodes,
+            ..POLICY
+        };
+        let shards = |shards, cpu| {
+            let mut nodes = Nodes {
+                shards,
+                may_split: true,
+                ..busy(12, 40)
+            };
+            nodes.usage.first_mut().unwrap().cpu = cpu;
+            shards_for(&policy, &settled(&policy, &nodes), &nodes, 3, has_provider)
+        };
+        assert_eq!(shards(3, 900), Some(12), "{min_nodes} {has_provider}");
+        assert_eq!((shards(3, 650), shards(12, 900)), (None, None));
+    }
 }
 
 #[test]
