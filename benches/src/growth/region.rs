@@ -166,8 +166,8 @@ async fn ready_region(data: &Path) -> Result<DevRegion, String> {
     let dev = DevRegion::read(data)?;
     for node in &dev.nodes {
         let status = status(node).await?;
-        let led = status.groups.iter().filter(|it| it.leader.is_some());
-        if led.count() != usize::from(status.shards) + 1 {
+        let shards = status.groups.iter().filter(|it| it.is_shard());
+        if shards.filter(|it| it.leader.is_some()).count() != usize::from(status.shards) {
             return Err("a shard has no leader".to_owned());
         }
     }
@@ -180,7 +180,7 @@ async fn caught_up(dev: &DevRegion, lost: u64) -> Result<(), String> {
     let mut groups = 0;
     for node in &dev.nodes {
         let status = status(node).await?;
-        groups = usize::from(status.shards) + 1;
+        groups = groups.max(status.groups.len());
         for group in &status.groups {
             let is_up_to_date = |lag: Option<u64>| lag.is_some_and(|lag| lag <= MAX_LAG);
             let voters = group.replicas.iter();
