@@ -1,4 +1,4 @@
-"""The rules of docs/billing.md: from what a tenant did to the lines of its invoice."""
+"""The rules of docs/reference/billing.md: from what a tenant did to the lines of its invoice."""
 
 from collections import Counter
 from dataclasses import dataclass, field

@@ -1,4 +1,4 @@
-"""A usage sink as docs/billing.md describes it."""
+"""A usage sink as docs/reference/billing.md describes it."""
 
 import base64
 import hmac

@@ -2,7 +2,7 @@
 //!
 //! A run starts a cluster, puts a seeded load on it and records each operation in a history. Then it injects faults,
 //! heals them and checks the history. It passes only if the faults really happened and enough operations met them. Each
-//! run prints its seed and the path of its history. `docs/testing.md` describes all tests.
+//! run prints its seed and the path of its history. `docs/contributing/testing.md` describes all tests.
 //!
 //! | module | content |
 //! |---|---|

@@ -140,7 +140,7 @@ def sections(page: Path) -> dict[str, str]:
 
 
 def test_each_alert_links_to_the_section_that_the_table_of_symptoms_names() -> None:
-    rows = sections(ROOT / "docs/operations.md")["from-a-symptom-to-its-section"].splitlines()
+    rows = sections(ROOT / "docs/operate/runbooks.md")["from-a-symptom-to-its-section"].splitlines()
     for rule in RULES:
         link = rule["annotations"]["runbook"]
         page, anchor = link.split("#")

@@ -1,4 +1,4 @@
-# Alerts of PSP Edge. docs/monitoring.md names the labels that the targets need, and `runbook` is a section of the docs.
+# Alerts of PSP Edge. docs/operate/monitor.md names the labels that the targets need, and `runbook` is a section of the docs.
 # Each rule keeps clusters apart by `psp_cluster`. Targets without that label count as one cluster.
 groups:
   - name: pspd
@@ -10,7 +10,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} does not answer"
           description: "One node down is survived; a second one of three stops writes."
-          runbook: docs/operations.md#a-node-does-not-answer
+          runbook: docs/operate/runbooks.md#a-node-does-not-answer
       # Service discovery drops the target of a pod that is gone or Pending, so no `up` becomes 0.
       # The third line lets targets get their first `psp_cluster` without an alert.
       - alert: PspdTargetsGone
@@ -24,7 +24,7 @@ groups:
         annotations:
           summary: "Prometheus has no target{{ with $labels.region }} in region {{ . }}{{ end }}"
           description: "All pods are gone or Pending, or their targets lack the label job=pspd. No other alert can fire for them."
-          runbook: docs/operations.md#a-node-does-not-answer
+          runbook: docs/operate/runbooks.md#a-node-does-not-answer
       # Members, less the nodes that report, those of versions before 0.10.0, and those for which PspdDown fires.
       - alert: PspdNodeMissing
         expr: |
@@ -39,7 +39,7 @@ groups:
         annotations:
           summary: "Prometheus lacks {{ $value }} of the storing nodes of region number {{ $labels.region_id }}"
           description: "A pod is Pending or gone, or a node is not among the targets. One node away is survived; a second one of three stops writes."
-          runbook: docs/operations.md#a-node-does-not-answer
+          runbook: docs/operate/runbooks.md#a-node-does-not-answer
       - alert: PspdNotReady
         expr: psp_node_ready == 0
         for: 15m
@@ -47,7 +47,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} is not ready"
           description: "Load balancers send it no clients. Its /readyz names the reason."
-          runbook: docs/operations.md#health-endpoints
+          runbook: docs/operate/runbooks.md#health-endpoints
       # A node of a version before 0.10.0 does not report its readiness, and counts as ready. An edge serves nothing alone.
       - alert: PspdNoNodeReady
         expr: |
@@ -60,20 +60,20 @@ groups:
         annotations:
           summary: "No node{{ with $labels.region }} of region {{ . }}{{ end }} is ready"
           description: "Load balancers have no node to send clients to. /readyz names the reason, such as a wrong master key."
-          runbook: docs/operations.md#health-endpoints
+          runbook: docs/operate/runbooks.md#health-endpoints
       - alert: PspdRestarts
         expr: changes(process_start_time_seconds{job="pspd"}[15m]) > 2
         labels: { severity: page }
         annotations:
           summary: "Node {{ $labels.instance }} keeps restarting"
-          runbook: docs/operations.md#exit-codes-of-a-node
+          runbook: docs/operate/runbooks.md#exit-codes-of-a-node
       - alert: PspdMixedVersions
         expr: count by (psp_cluster) (count by (psp_cluster, version) (pspd_build_info)) > 1
         for: 24h
         labels: { severity: ticket }
         annotations:
           summary: "Nodes run different versions for a day"
-          runbook: docs/upgrades.md#steps
+          runbook: docs/operate/upgrade.md#steps
       # 99.99 % in 30 days: burning 14.4 times as fast spends two percent of the budget in an hour.
       # `connect` answers 501 where there is no browser pool.
       - alert: PspdErrorBudgetBurn
@@ -86,7 +86,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "Requests fail fourteen times as often as the objective allows"
-          runbook: docs/operations.md#requests-fail-or-are-slow
+          runbook: docs/operate/runbooks.md#requests-fail-or-are-slow
       - alert: PspdErrorBudgetSlowBurn
         expr: |
           sum by (psp_cluster) (rate(psp_http_requests_total{status="5xx",route!~".*/connect"}[6h]))
@@ -97,7 +97,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Requests fail six times as often as the objective allows"
-          runbook: docs/operations.md#requests-fail-or-are-slow
+          runbook: docs/operate/runbooks.md#requests-fail-or-are-slow
       # A group counts while a node has a replica of it; a record group, which can be deleted, while it has a voter.
       # A shard also counts for an hour after its last replica has vanished from a region that still reports.
       # The last line tells apart releases in Kubernetes whose targets lack `psp_cluster`.
@@ -118,7 +118,7 @@ groups:
         annotations:
           summary: "The group {{ $labels.group }} has no leader"
           description: "Its sessions take no writes: a majority of its nodes does not run, or they do not reach each other. `pspd cluster status` shows which."
-          runbook: docs/operations.md#a-group-has-no-leader
+          runbook: docs/operate/runbooks.md#a-group-has-no-leader
       # Not for a region of one or two nodes. Versions before 0.10.0 do not report its size: the last day's targets stand in.
       - alert: PspdFewerThanThreeCopies
         expr: |
@@ -130,7 +130,7 @@ groups:
         annotations:
           summary: "The shard {{ $labels.group }} has {{ $value }} copies in place of three"
           description: "The loss of one more node may stop its writes. Start the node that is away, or let another one join: after cluster.replace_after, the copy is made anew on a node that has none."
-          runbook: docs/operations.md#a-node-does-not-answer
+          runbook: docs/operate/runbooks.md#a-node-does-not-answer
       - alert: PspdUnderReplicated
         expr: |
           max by (psp_cluster, region) (psp_shards_under_replicated) > 0
@@ -141,7 +141,7 @@ groups:
         annotations:
           summary: "{{ $value }} shards of a region have fewer replicas than it should have"
           description: "`pspd region status` shows the region. Let more nodes join it, or lower the number with `pspd region replicas`."
-          runbook: docs/operations.md#number-of-replicas
+          runbook: docs/operate/runbooks.md#number-of-replicas
       - alert: PspdNodeLost
         expr: max by (psp_cluster) (psp_nodes_lost) > 0
         for: 1m
@@ -149,7 +149,7 @@ groups:
         annotations:
           summary: "{{ $value }} nodes have been silent for longer than cluster.replace_after"
           description: "Their replicas are replaced where other nodes can take them. `pspd cluster status` shows them as lost: start them again, or remove them with `pspd node remove`."
-          runbook: docs/operations.md#a-dead-node
+          runbook: docs/operate/runbooks.md#a-dead-node
       - alert: PspdMovesDoNotEnd
         expr: max by (psp_cluster) (psp_groups_moving) > 0
         for: 2h
@@ -157,7 +157,7 @@ groups:
         annotations:
           summary: "Replicas have been moving for two hours: {{ $value }} groups are left"
           description: "`pspd cluster status` shows where to, and the log of each group's leader what it waits for. Usual causes are a node that does not answer, a full disk, or more data than cluster.copy_rate moves in this time."
-          runbook: docs/operations.md#add-a-node
+          runbook: docs/operate/runbooks.md#add-a-node
       # Each new shard starts the hour again.
       - alert: PspdSplitStuck
         expr: |
@@ -168,7 +168,7 @@ groups:
         annotations:
           summary: "The splits{{ with $labels.region }} of region {{ . }}{{ end }} have made no progress for an hour"
           description: "`pspd cluster status` shows the split that is under way, or what the next one waits for."
-          runbook: docs/operations.md#number-of-shards
+          runbook: docs/operate/runbooks.md#number-of-shards
       # A failed step is repeated after an hour at the latest.
       - alert: PspdScalingFails
         expr: sum by (psp_cluster, region) (increase(psp_scale_steps_failed_total[2h])) > 0
@@ -176,7 +176,7 @@ groups:
         annotations:
           summary: "A step of the autoscaler has failed{{ with $labels.region }} in region {{ . }}{{ end }}"
           description: "The region does not get the size that its load needs. `pspd cluster scale` shows the reason."
-          runbook: docs/operations.md#scaling-fails
+          runbook: docs/operate/runbooks.md#scaling-fails
       - alert: PspdSlowWrites
         expr: histogram_quantile(0.99, sum by (psp_cluster, le) (rate(psp_service_write_seconds_bucket[10m]))) > 0.25
         for: 10m
@@ -184,28 +184,28 @@ groups:
         annotations:
           summary: "One write of a hundred takes more than 250 ms"
           description: "A slow disk on a majority, a lost node, or too much load: `pspd cluster status` shows lag."
-          runbook: docs/operations.md#requests-fail-or-are-slow
+          runbook: docs/operate/runbooks.md#requests-fail-or-are-slow
       - alert: PspdRefusesConnections
         expr: rate(psp_http_connections_refused_total[5m]) > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "Node {{ $labels.instance }} has as many connections as it may"
-          runbook: docs/operations.md#too-many-connections
+          runbook: docs/operate/runbooks.md#too-many-connections
       - alert: PspdManyOpenFiles
         expr: process_open_fds{job="pspd"} > 100000
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "Node {{ $labels.instance }} has {{ $value }} files open"
-          runbook: docs/operations.md#too-many-connections
+          runbook: docs/operate/runbooks.md#too-many-connections
       - alert: PspdMetaStale
         expr: psp_meta_staleness_seconds > 10
         labels: { severity: page }
         annotations:
           summary: "Node {{ $labels.instance }} has not heard of tenants and plans for {{ $value }} s"
           description: "It is cut off, or the meta group has no leader. Sessions go on; keys that are made or revoked elsewhere are not known here, and after keys.auth_max_age no tenant's key is."
-          runbook: docs/operations.md#a-node-that-is-cut-off
+          runbook: docs/operate/runbooks.md#a-node-that-is-cut-off
       - alert: PspdUsageSinkBehind
         expr: psp_usage_sink_behind_records > 0 and increase(psp_usage_sink_failures_total[20m]) > 0
         for: 15m
@@ -213,21 +213,21 @@ groups:
         annotations:
           summary: "The usage sink fails, and lacks {{ $value }} records that {{ $labels.instance }} has for it"
           description: "The node's log has the cause. Nothing is lost, they wait in the ledgers."
-          runbook: docs/billing.md#failures
+          runbook: docs/reference/billing.md#failures
       - alert: PspdUsageEventsRefused
         expr: increase(psp_usage_sink_refused_events_total[1h]) > 0
         labels: { severity: ticket }
         annotations:
           summary: "The usage sink has refused events of {{ $labels.instance }} for good"
           description: "They are set aside, and not billed yet. The node's log names their tenants; pspd usage refused TENANT lists and resends them."
-          runbook: docs/billing.md#refused-events
+          runbook: docs/reference/billing.md#refused-events
       - alert: PspdDiskFull
         expr: psp_log_no_room == 1 or psp_disk_short == 1
         labels: { severity: page }
         annotations:
           summary: "Node {{ $labels.instance }} has no room on its disk"
           description: "It leads nothing more. When a majority of nodes has no room, writes are refused; reads and deletions go on. All returns by itself when there is room."
-          runbook: docs/operations.md#full-disk
+          runbook: docs/operate/runbooks.md#full-disk
       # Only on a disk that is over 60 % full: a new node fills quickly, until it has its share.
       - alert: PspdDiskFills
         expr: predict_linear(psp_disk_free_bytes[1h], 86400) < psp_disk_reserve_bytes and psp_disk_free_bytes / psp_disk_size_bytes < 0.4
@@ -236,14 +236,14 @@ groups:
         annotations:
           summary: "At the present rate, the disk of node {{ $labels.instance }} is full within a day"
           description: "Add space or nodes, or delete sessions."
-          runbook: docs/operations.md#full-disk
+          runbook: docs/operate/runbooks.md#full-disk
       - alert: PspdDamage
         expr: increase(psp_scrub_damage_total[1h]) > 0 or increase(psp_replica_repairs_total[1h]) > 0
         labels: { severity: ticket }
         annotations:
           summary: "Node {{ $labels.instance }} found damaged data"
           description: "It is rebuilt from another node by itself. A disk that does this once does it again: replace it."
-          runbook: docs/operations.md#damaged-data
+          runbook: docs/operate/runbooks.md#damaged-data
       - alert: PspdRepairStuck
         expr: psp_replicas_in_repair > 0
         for: 15m
@@ -251,7 +251,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} cannot rebuild a damaged replica"
           description: "The group has one copy less. The node's log says why: no other node gives a whole one that is new enough."
-          runbook: docs/operations.md#damaged-data
+          runbook: docs/operate/runbooks.md#damaged-data
       # The metric is 0 during the first scrub of a process: the week then counts from its start.
       - alert: PspdScrubLate
         expr: time() - (psp_scrub_last_pass_seconds > 0 or (process_start_time_seconds{job="pspd"} and psp_scrub_last_pass_seconds)) > 7 * 86400
@@ -259,7 +259,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} has not read all of its data for a week"
           description: "There is more than storage.scrub_rate reads in storage.scrub_every, or the disk does not answer."
-          runbook: docs/operations.md#damaged-data
+          runbook: docs/operate/runbooks.md#damaged-data
       - alert: PspdSick
         expr: psp_node_sick == 1
         for: 5m
@@ -267,7 +267,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} is too slow to lead: {{ $labels.reason }}"
           description: "It has given its leaderships to others. With a second one of three like it, writes become slow."
-          runbook: docs/operations.md#slow-disk-or-processor
+          runbook: docs/operate/runbooks.md#slow-disk-or-processor
       # The series of a key begins at its first miss, which `increase` does not see.
       - alert: PspdMasterKeyMissing
         expr: |
@@ -277,7 +277,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} lacks master key {{ $labels.key }}"
           description: "Copies of sessions wait for it, and what is under it cannot be read there. Put the key back into the file of `secrets.master_key`, which is read every ten seconds."
-          runbook: docs/operations.md#a-secret-is-wrong
+          runbook: docs/operate/runbooks.md#a-secret-is-wrong
       - alert: PspdSecretReloadFails
         expr: psp_secret_reload_failed == 1
         for: 5m
@@ -285,21 +285,21 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} cannot take its {{ $labels.secret }} from its file or command"
           description: "It keeps the one that it has, but may not start again: do not restart it yet. Its log has the cause."
-          runbook: docs/operations.md#a-secret-is-wrong
+          runbook: docs/operate/runbooks.md#a-secret-is-wrong
       - alert: PspdCertificateEnds
         expr: psp_certificate_expires_seconds - time() < 21 * 86400
         labels: { severity: ticket }
         annotations:
           summary: "The certificate for {{ $labels.for }} of node {{ $labels.instance }} ends in less than three weeks"
           description: "Put new files in the place of the old ones. They are taken over while the node runs."
-          runbook: docs/deploy.md#certificates-between-nodes
+          runbook: docs/operate/deploy.md#certificates-between-nodes
       - alert: PspdApiKeysEnd
         expr: psp_api_keys_ending > 0
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} API keys end in less than two weeks"
           description: "Their programs are refused from then on. `pspd key rotate` puts others in their place."
-          runbook: docs/tenants.md#api-keys
+          runbook: docs/operate/tenants.md#api-keys
       # The second part leaves out a node that is younger than six hours.
       - alert: PspdErasureWaits
         expr: min_over_time(psp_erasures_waiting[6h]) == 1 and last_over_time(psp_erasures_waiting[1h] offset 6h)
@@ -307,7 +307,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} still has on its disk what was erased six hours ago"
           description: "Receipts are open until it has left the disk. The node's log says why it stays."
-          runbook: docs/backup-and-erasure.md#receipts
+          runbook: docs/operate/back-up.md#receipts
       # A backup is overdue while it runs, too: keep the limit above the time that a full one takes.
       - alert: PspdBackupOverdue
         expr: max by (psp_cluster) (psp_backup_overdue_seconds) > 6 * 3600
@@ -316,7 +316,7 @@ groups:
         annotations:
           summary: "A verified backup has been due for {{ $value | humanizeDuration }}"
           description: "Runs fail or take too long, or no node can run them. The console's Backups page says which."
-          runbook: docs/backup-and-erasure.md#when-an-alert-fires
+          runbook: docs/operate/back-up.md#when-an-alert-fires
       - alert: PspdBackupFailed
         expr: max by (psp_cluster) (psp_backup_failed) == 1
         for: 15m
@@ -324,7 +324,7 @@ groups:
         annotations:
           summary: "The cluster has failed to create, verify or prune its backups"
           description: "The console's Backups page has the error. A failed backup is repeated within an hour, and a failed pruning after the next backup."
-          runbook: docs/backup-and-erasure.md#when-an-alert-fires
+          runbook: docs/operate/back-up.md#when-an-alert-fires
       - alert: PspdBackupPlaceMissing
         expr: psp_backup_node_ready == 0
         for: 15m
@@ -332,14 +332,14 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} cannot run backups"
           description: "The Backups page of its console says why. Usually it does not find the cluster's place at backup.to: mount the shared folder, or correct its AWS_ variables."
-          runbook: docs/backup-and-erasure.md#when-an-alert-fires
+          runbook: docs/operate/back-up.md#when-an-alert-fires
       - alert: PspdRegionLost
         expr: max by (psp_cluster, lost) (psp_region_lost) == 1
         labels: { severity: page }
         annotations:
           summary: "The region with the number {{ $labels.lost }} is lost"
           description: "Others serve what its tenants want taken over. It comes back by itself when its nodes do: `pspd region status`."
-          runbook: docs/regions.md#alerts
+          runbook: docs/operate/regions.md#alerts
       - alert: PspdRegionSilent
         expr: max by (psp_cluster, region) (up{job="pspd"}) == 0
         for: 1m
@@ -347,7 +347,7 @@ groups:
         annotations:
           summary: "No node of region {{ $labels.region }} answers"
           description: "Tenants with manual failover wait for `pspd region failover`. Say it only of a region that serves no clients."
-          runbook: docs/regions.md#alerts
+          runbook: docs/operate/regions.md#alerts
       - alert: PspdLinkCut
         expr: rate(psp_node_detours_total[5m]) > 0
         for: 5m
@@ -355,7 +355,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} reaches some others only by way of a third"
           description: "Everything works, more slowly, for as long as there is a way round: `pspd cluster status` on both sides shows which nodes do not answer."
-          runbook: docs/regions.md#alerts
+          runbook: docs/operate/regions.md#alerts
       - alert: PspdCopiesBehind
         expr: psp_copies_lag_seconds > 60
         for: 5m
@@ -363,7 +363,7 @@ groups:
         annotations:
           summary: "Region {{ $labels.to }} is behind what node {{ $labels.instance }} leads"
           description: "If the region of {{ $labels.instance }} is lost now, what region number {{ $labels.to }} lacks waits until it is back, and may be a conflict then."
-          runbook: docs/regions.md#alerts
+          runbook: docs/operate/regions.md#alerts
       - alert: PspdSuccessorSilent
         expr: rate(psp_copies_degraded_total[5m]) > 0
         for: 5m
@@ -371,11 +371,11 @@ groups:
         annotations:
           summary: "Requests of `geo-sync` tenants do without the region that would take over, or are refused"
           description: "It does not answer node {{ $labels.instance }}. It comes back by itself, or `pspd region failover` says that it is lost: then the next region takes its place."
-          runbook: docs/regions.md#alerts
+          runbook: docs/operate/regions.md#alerts
       - alert: PspdConflictsWait
         expr: sum by (psp_cluster) (psp_conflicts_waiting) > 0
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} versions of sessions were lost with a region and found again"
           description: "`pspd region status` says of which tenants. They choose: `pspd session conflicts`, then `pspd session choose`, or the same by HTTP."
-          runbook: docs/regions.md#alerts
+          runbook: docs/operate/regions.md#alerts

@@ -49,7 +49,7 @@ const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
 /// Hint while no majority admits the node.
 const NOT_ADMITTED_HINT: &str = "all of its data is still in place: start this node again when a majority of the cluster's nodes runs. \
-     If most disks were restored from images, see \"Old disk images\" in docs/operations.md";
+     If most disks were restored from images, see \"Old disk images\" in docs/operate/runbooks.md";
 
 /// Hint for a node that must be rebuilt and may not do it by itself.
 pub(crate) const REBUILD_HINT: &str = "set cluster.rebuild = \"auto\" and start this node again, or start a fresh node in its place: \

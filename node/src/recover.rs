@@ -143,10 +143,10 @@ fn not_recovered(config: &Config, error: RecoveryError) -> Problem {
             config.data.display()
         ),
         RecoveryError::Survivor(..) | RecoveryError::Foreign(_) => "--with takes a copy of the `data` folder of another stopped node of this cluster".to_owned(),
-        RecoveryError::GivenUp(_) => "this node is recovered already, and can be started; recover the other one by itself, back it up, and restore that here (docs/recovery.md)".to_owned(),
+        RecoveryError::GivenUp(_) => "this node is recovered already, and can be started; recover the other one by itself, back it up, and restore that here (docs/operate/recovery.md)".to_owned(),
         RecoveryError::Running => "stop `pspd serve` on this machine, then try again".to_owned(),
         RecoveryError::ManyRegions(_) => {
-            "see docs/recovery.md: other regions can take over what they have copies of".to_owned()
+            "see docs/operate/recovery.md: other regions can take over what they have copies of".to_owned()
         }
         RecoveryError::Edge | RecoveryError::Removed(_) | RecoveryError::Damaged { .. } => {
             "use another node that survived, or a backup".to_owned()

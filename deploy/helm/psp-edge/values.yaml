@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains the chart. values.schema.json refuses unknown keys and wrong values.
+# docs/operate/kubernetes.md explains the chart. values.schema.json refuses unknown keys and wrong values.
 
 # Start of every object's name. Default: the release's name, with "-psp-edge" unless it contains that.
 fullnameOverride: ""
@@ -43,7 +43,7 @@ nodes:
     udp: true # For HTTP/3. Some load balancers refuse a service with both TCP and UDP.
     annotations: {}
     url: "" # The URL that clients use, if not the service's. Its port is announced for HTTP/3.
-  # Keys of docs/configuration.md, as in {storage: {memory: 512MiB}}.
+  # Keys of docs/reference/configuration.md, as in {storage: {memory: 512MiB}}.
   config: {}
   podAnnotations: {}
   podLabels: {}
@@ -81,7 +81,7 @@ edges:
   extraVolumes: []
   extraVolumeMounts: []
 
-# Scheduled backups. See docs/backup-and-erasure.md.
+# Scheduled backups. See docs/operate/back-up.md.
 backup:
   to: "" # A bucket as in s3://bucket/psp, or a folder on the claim as in /var/backups/pspd/main. Empty: no backups.
   schedule: "" # A time of each day in UTC, or an interval as in 6h. Default: "03:00".
@@ -89,7 +89,7 @@ backup:
   existingSecret: "" # For a bucket: a secret whose keys are the AWS_ variables.
   existingClaim: "" # For a folder: a ReadWriteMany claim. All nodes mount it at /var/backups/pspd.
 
-# See docs/scaling.md. Further keys of [scale] go into nodes.config.scale.
+# See docs/operate/scale.md. Further keys of [scale] go into nodes.config.scale.
 autoscaling:
   provider: none # "kubernetes": the region sets its own size. "none": it only reports the size that it wants.
   minNodes: 3
@@ -134,7 +134,7 @@ serviceMonitor:
   cluster: "" # The label psp_cluster of the targets. Default: NAMESPACE/NAME.
   labels: {}
 
-# The alerts, for the Prometheus operator. See docs/monitoring.md.
+# The alerts, for the Prometheus operator. See docs/operate/monitor.md.
 prometheusRule:
   enabled: false
   labels: {}

@@ -1,4 +1,4 @@
-"""The operator's key, the cluster secret and the authority are replaced as docs/kubernetes.md says."""
+"""The operator's key, the cluster secret and the authority are replaced as docs/operate/kubernetes.md says."""
 
 import base64
 import json

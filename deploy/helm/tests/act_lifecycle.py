@@ -57,7 +57,7 @@ def a_first_pod_loses_its_volume(stage: Stage) -> None:
 
 
 def an_operator_shrinks_and_grows_by_hand(stage: Stage) -> None:
-    """As docs/kubernetes.md says, but the claim is forgotten. The pod returns as a new node all the same."""
+    """As docs/operate/kubernetes.md says, but the claim is forgotten. The pod returns as a new node all the same."""
     by_hand = ["autoscaling.provider=none", "edges.replicas=2", SECOND_EDGE]
     ids, began = stage.ids(), time.monotonic()
     last = [str(ids[f"{NAME}-3"]), "--wait", "--timeout=2m"]

@@ -72,9 +72,9 @@ function installed(t, programs) {
   return folder;
 }
 
-/** A server of docs/agents.md, as a client starts it: in another folder. */
+/** A server of docs/guides/ai-agents.md, as a client starts it: in another folder. */
 function documented(t, server, programs = {}) {
-  const [, json] = /```json\n(.*?)```/s.exec(readFileSync(join(CLIENTS, '../../docs/agents.md'), 'utf8'));
+  const [, json] = /```json\n(.*?)```/s.exec(readFileSync(join(CLIENTS, '../../docs/guides/ai-agents.md'), 'utf8'));
   const folder = installed(t, { 'psp-edge': MAIN, ...programs });
   const { command, args } = JSON.parse(json.replaceAll('/home/ada/agents', folder)).mcpServers[server];
   return { command, args, cwd: folderWith(t), env: OFFLINE };

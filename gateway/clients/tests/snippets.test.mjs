@@ -1,5 +1,5 @@
 // Every code block of docs/tools, and the README's script, does what its page says, with a real browser and node.
-// install.test.mjs runs those of the packages' READMEs. The tests of docs/forms.md share the node.
+// install.test.mjs runs those of the packages' READMEs. The tests of docs/reference/file-formats.md share the node.
 
 import assert from 'node:assert/strict';
 import { readFileSync, readdirSync } from 'node:fs';
@@ -74,4 +74,4 @@ for (const page of pages) {
   });
 }
 
-describe('docs/forms.md', () => testForms(() => cluster.env));
+describe('docs/reference/file-formats.md', () => testForms(() => cluster.env));

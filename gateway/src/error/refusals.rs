@@ -1,7 +1,7 @@
 //! Refusals that tell the caller what to do: limits, ended API keys, missing roles, and regions that are away.
 //!
 //! Each text says what was refused, when the refusal ends, and which role can change its cause with which request or
-//! command. Members of the body repeat these facts for programs; docs/errors.md lists them.
+//! command. Members of the body repeat these facts for programs; docs/reference/errors.md lists them.
 //!
 //! This file decides nothing, and sets no header.
 

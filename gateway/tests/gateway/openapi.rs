@@ -1,5 +1,5 @@
-//! Checks the OpenAPI document against the route tables and error codes, and the tables of `docs/routes.md` and
-//! `docs/errors.md`.
+//! Checks the OpenAPI document against the route tables and error codes, and the tables of `docs/reference/routes.md` and
+//! `docs/reference/errors.md`.
 //!
 //! `WRITE_DOCS=1 cargo test -p gateway the_api_pages` writes these tables.
 
@@ -198,7 +198,7 @@ fn check_page(name: &str, generate: impl FnOnce(&str) -> String) {
 
 #[test]
 fn the_api_pages_have_every_route_and_every_error() {
-    check_page("routes.md", |written| {
+    check_page("reference/routes.md", |written| {
         let page = with_rows(
             written,
             "| route | purpose | role | scoped keys | console |",
@@ -218,7 +218,7 @@ fn the_api_pages_have_every_route_and_every_error() {
             code.help()
         )
     };
-    check_page("errors.md", |written| {
+    check_page("reference/errors.md", |written| {
         with_rows(
             written,
             "| status | code | meaning |",

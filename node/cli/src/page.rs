@@ -1,4 +1,4 @@
-//! Generates the tables of commands in `docs/commands.md` from the definitions of the arguments. The test fails
+//! Generates the tables of commands in `docs/reference/pspd.md` from the definitions of the arguments. The test fails
 //! if the page differs; `WRITE_DOCS=1 cargo test -p cli the_page` writes it.
 
 use std::path::Path;
@@ -55,7 +55,7 @@ fn the_page_has_every_command_as_the_program_reads_it() {
     let mut program = super::command().disable_help_subcommand(true);
     // This gives each command its full name.
     program.build();
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/commands.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/pspd.md");
     let written = std::fs::read_to_string(&file).unwrap();
     let (opening, _) = written.split_once(MARKER).expect("the page has the marker");
     let mut page = format!("{opening}{MARKER}");
@@ -70,6 +70,6 @@ fn the_page_has_every_command_as_the_program_reads_it() {
     }
     assert!(
         written == page,
-        "docs/commands.md is not what the source says: WRITE_DOCS=1 cargo test -p cli the_page writes it"
+        "docs/reference/pspd.md is not what the source says: WRITE_DOCS=1 cargo test -p cli the_page writes it"
     );
 }

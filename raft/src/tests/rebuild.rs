@@ -166,7 +166,7 @@ async fn no_receipt_of_an_erasure_is_complete_while_an_old_replica_is_there() {
     cluster.stop_all().await;
 }
 
-/// The steps for old disk images in `docs/operations.md`.
+/// The steps for old disk images in `docs/operate/runbooks.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_with_disk_images_of_different_times_continue_when_the_files_of_peers_are_deleted() {
     let mut cluster = filled(73).await;

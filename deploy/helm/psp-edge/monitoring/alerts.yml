@@ -10,7 +10,7 @@ groups:
     annotations:
       summary: Node {{ $labels.instance }} does not answer
       description: One node down is survived; a second one of three stops writes.
-      runbook: docs/operations.md#a-node-does-not-answer
+      runbook: docs/operate/runbooks.md#a-node-does-not-answer
   - alert: PspdTargetsGone
     expr: group by (psp_cluster, region) (last_over_time(up{psp_cluster=~".*",job="pspd"}[1d])) unless on (psp_cluster, region) up{psp_cluster=~".*",job="pspd"} unless on (psp_cluster, region) (last_over_time(up{psp_cluster=~".*",job="pspd",psp_cluster=""}[1d]) and on (namespace, instance) up{psp_cluster=~".*",job="pspd"}) or on () absent(up{psp_cluster=~".*",job="pspd"})
     for: 2m
@@ -19,7 +19,7 @@ groups:
     annotations:
       summary: Prometheus has no target{{ with $labels.region }} in region {{ . }}{{ end }}
       description: All pods are gone or Pending, or their targets lack the label job=pspd. No other alert can fire for them.
-      runbook: docs/operations.md#a-node-does-not-answer
+      runbook: docs/operate/runbooks.md#a-node-does-not-answer
   - alert: PspdNodeMissing
     expr: max by (psp_cluster, region_id) (psp_region_nodes{psp_cluster=~".*"}) - count by (psp_cluster, region_id) (group by (psp_cluster, region_id, instance) ( psp_region_nodes{psp_cluster=~".*"} or label_replace(psp_raft_votes{psp_cluster=~".*",group=~"r[0-9]+-s.*"}, "region_id", "$1", "group", "r([0-9]+)-.*") or (last_over_time(psp_region_nodes{psp_cluster=~".*"}[1d]) and on (psp_cluster, instance) up{psp_cluster=~".*",job="pspd"} == 0) )) > 0
     for: 5m
@@ -28,7 +28,7 @@ groups:
     annotations:
       summary: Prometheus lacks {{ $value }} of the storing nodes of region number {{ $labels.region_id }}
       description: A pod is Pending or gone, or a node is not among the targets. One node away is survived; a second one of three stops writes.
-      runbook: docs/operations.md#a-node-does-not-answer
+      runbook: docs/operate/runbooks.md#a-node-does-not-answer
   - alert: PspdNotReady
     expr: psp_node_ready{psp_cluster=~".*"} == 0
     for: 15m
@@ -37,7 +37,7 @@ groups:
     annotations:
       summary: Node {{ $labels.instance }} is not ready
       description: Load balancers send it no clients. Its /readyz names the reason.
-      runbook: docs/operations.md#health-endpoints
+      runbook: docs/operate/runbooks.md#health-endpoints
   - alert: PspdNoNodeReady
     expr: max by (psp_cluster, region) ( (psp_node_ready{psp_cluster=~".*"} or on (psp_cluster, instance) up{psp_cluster=~".*",job="pspd"} == 1) unless on (psp_cluster, instance) psp_node_edge{psp_cluster=~".*"} == 1 ) == 0
     for: 2m
@@ -46,14 +46,14 @@ groups:
     annotations:
       summary: No node{{ with $labels.region }} of region {{ . }}{{ end }} is ready
       description: Load balancers have no node to send clients to. /readyz names the reason, such as a wrong master key.
-      runbook: docs/operations.md#health-endpoints
+      runbook: docs/operate/runbooks.md#health-endpoints
   - alert: PspdRestarts
     expr: changes(process_start_time_seconds{psp_cluster=~".*",job="pspd"}[15m]) > 2
     labels:
       severity: page
     annotations:
       summary: Node {{ $labels.instance }} keeps restarting
-      runbook: docs/operations.md#exit-codes-of-a-node
+      runbook: docs/operate/runbooks.md#exit-codes-of-a-node
   - alert: PspdMixedVersions
     expr: count by (psp_cluster) (count by (psp_cluster, version) (pspd_build_info{psp_cluster=~".*"})) > 1
     for: 24h
@@ -61,21 +61,21 @@ groups:
       severity: ticket
     annotations:
       summary: Nodes run different versions for a day
-      runbook: docs/upgrades.md#steps
+      runbook: docs/operate/upgrade.md#steps
   - alert: PspdErrorBudgetBurn
     expr: sum by (psp_cluster) (rate(psp_http_requests_total{psp_cluster=~".*",status="5xx",route!~".*/connect"}[1h])) / sum by (psp_cluster) (rate(psp_http_requests_total{psp_cluster=~".*",route!="/health"}[1h])) > 14.4 * 0.0001 and sum by (psp_cluster) (rate(psp_http_requests_total{psp_cluster=~".*",status="5xx",route!~".*/connect"}[5m])) / sum by (psp_cluster) (rate(psp_http_requests_total{psp_cluster=~".*",route!="/health"}[5m])) > 14.4 * 0.0001
     labels:
       severity: page
     annotations:
       summary: Requests fail fourteen times as often as the objective allows
-      runbook: docs/operations.md#requests-fail-or-are-slow
+      runbook: docs/operate/runbooks.md#requests-fail-or-are-slow
   - alert: PspdErrorBudgetSlowBurn
     expr: sum by (psp_cluster) (rate(psp_http_requests_total{psp_cluster=~".*",status="5xx",route!~".*/connect"}[6h])) / sum by (psp_cluster) (rate(psp_http_requests_total{psp_cluster=~".*",route!="/health"}[6h])) > 6 * 0.0001 and sum by (psp_cluster) (rate(psp_http_requests_total{psp_cluster=~".*",status="5xx",route!~".*/connect"}[30m])) / sum by (psp_cluster) (rate(psp_http_requests_total{psp_cluster=~".*",route!="/health"}[30m])) > 6 * 0.0001
     labels:
       severity: ticket
     annotations:
       summary: Requests fail six times as often as the objective allows
-      runbook: docs/operations.md#requests-fail-or-are-slow
+      runbook: docs/operate/runbooks.md#requests-fail-or-are-slow
   - alert: PspdGroupWithoutLeader
     expr: group by (psp_cluster, group) ( psp_raft_leads{psp_cluster=~".*",group!~"records-.*"} or psp_raft_votes{psp_cluster=~".*",group=~"records-.*"} == 1 or ( label_replace(last_over_time(psp_raft_leads{psp_cluster=~".*",group=~"r[0-9]+-s.*"}[1h]), "region_id", "$1", "group", "r([0-9]+)-.*") and on (psp_cluster, region_id) psp_region_nodes{psp_cluster=~".*"} ) ) unless on (psp_cluster, group) psp_raft_leads{psp_cluster=~".*"} == 1 or on (psp_cluster, group) sum by (namespace, group) (psp_raft_leads{psp_cluster=~".*",psp_cluster="",group=~"r[0-9]+-s.*"}) == 0
     for: 30s
@@ -84,7 +84,7 @@ groups:
     annotations:
       summary: The group {{ $labels.group }} has no leader
       description: 'Its sessions take no writes: a majority of its nodes does not run, or they do not reach each other. `pspd cluster status` shows which.'
-      runbook: docs/operations.md#a-group-has-no-leader
+      runbook: docs/operate/runbooks.md#a-group-has-no-leader
   - alert: PspdFewerThanThreeCopies
     expr: label_replace(sum by (psp_cluster, group) (psp_raft_votes{psp_cluster=~".*",group=~"r[0-9]+-s.*"}), "region_id", "$1", "group", "r([0-9]+)-.*") < 3 unless on (psp_cluster, region_id) psp_region_nodes{psp_cluster=~".*"} < 3 and on (psp_cluster) (psp_region_nodes{psp_cluster=~".*"} or count by (psp_cluster) (last_over_time(up{psp_cluster=~".*",job="pspd"}[1d])) >= 3)
     for: 5m
@@ -93,7 +93,7 @@ groups:
     annotations:
       summary: The shard {{ $labels.group }} has {{ $value }} copies in place of three
       description: 'The loss of one more node may stop its writes. Start the node that is away, or let another one join: after cluster.replace_after, the copy is made anew on a node that has none.'
-      runbook: docs/operations.md#a-node-does-not-answer
+      runbook: docs/operate/runbooks.md#a-node-does-not-answer
   - alert: PspdUnderReplicated
     expr: max by (psp_cluster, region) (psp_shards_under_replicated{psp_cluster=~".*"}) > 0 unless on (psp_cluster, region) psp_region_nodes{psp_cluster=~".*"} < 3 and on (psp_cluster) (psp_region_nodes{psp_cluster=~".*"} or count by (psp_cluster) (up{psp_cluster=~".*",job="pspd"}) >= 3)
     for: 1h
@@ -102,7 +102,7 @@ groups:
     annotations:
       summary: '{{ $value }} shards of a region have fewer replicas than it should have'
       description: '`pspd region status` shows the region. Let more nodes join it, or lower the number with `pspd region replicas`.'
-      runbook: docs/operations.md#number-of-replicas
+      runbook: docs/operate/runbooks.md#number-of-replicas
   - alert: PspdNodeLost
     expr: max by (psp_cluster) (psp_nodes_lost{psp_cluster=~".*"}) > 0
     for: 1m
@@ -111,7 +111,7 @@ groups:
     annotations:
       summary: '{{ $value }} nodes have been silent for longer than cluster.replace_after'
       description: 'Their replicas are replaced where other nodes can take them. `pspd cluster status` shows them as lost: start them again, or remove them with `pspd node remove`.'
-      runbook: docs/operations.md#a-dead-node
+      runbook: docs/operate/runbooks.md#a-dead-node
   - alert: PspdMovesDoNotEnd
     expr: max by (psp_cluster) (psp_groups_moving{psp_cluster=~".*"}) > 0
     for: 2h
@@ -120,7 +120,7 @@ groups:
     annotations:
       summary: 'Replicas have been moving for two hours: {{ $value }} groups are left'
       description: '`pspd cluster status` shows where to, and the log of each group''s leader what it waits for. Usual causes are a node that does not answer, a full disk, or more data than cluster.copy_rate moves in this time.'
-      runbook: docs/operations.md#add-a-node
+      runbook: docs/operate/runbooks.md#add-a-node
   - alert: PspdSplitStuck
     expr: max by (psp_cluster, region) (psp_shards_wanted{psp_cluster=~".*"} - psp_shards{psp_cluster=~".*"} + psp_shards_splitting{psp_cluster=~".*"}) > 0 unless max by (psp_cluster, region) (psp_shards{psp_cluster=~".*"}) > max by (psp_cluster, region) (psp_shards{psp_cluster=~".*"} offset 10m)
     for: 1h
@@ -129,7 +129,7 @@ groups:
     annotations:
       summary: The splits{{ with $labels.region }} of region {{ . }}{{ end }} have made no progress for an hour
       description: '`pspd cluster status` shows the split that is under way, or what the next one waits for.'
-      runbook: docs/operations.md#number-of-shards
+      runbook: docs/operate/runbooks.md#number-of-shards
   - alert: PspdScalingFails
     expr: sum by (psp_cluster, region) (increase(psp_scale_steps_failed_total{psp_cluster=~".*"}[2h])) > 0
     labels:
@@ -137,7 +137,7 @@ groups:
     annotations:
       summary: A step of the autoscaler has failed{{ with $labels.region }} in region {{ . }}{{ end }}
       description: The region does not get the size that its load needs. `pspd cluster scale` shows the reason.
-      runbook: docs/operations.md#scaling-fails
+      runbook: docs/operate/runbooks.md#scaling-fails
   - alert: PspdSlowWrites
     expr: histogram_quantile(0.99, sum by (psp_cluster, le) (rate(psp_service_write_seconds_bucket{psp_cluster=~".*"}[10m]))) > 0.25
     for: 10m
@@ -146,7 +146,7 @@ groups:
     annotations:
       summary: One write of a hundred takes more than 250 ms
       description: 'A slow disk on a majority, a lost node, or too much load: `pspd cluster status` shows lag.'
-      runbook: docs/operations.md#requests-fail-or-are-slow
+      runbook: docs/operate/runbooks.md#requests-fail-or-are-slow
   - alert: PspdRefusesConnections
     expr: rate(psp_http_connections_refused_total{psp_cluster=~".*"}[5m]) > 0
     for: 5m
@@ -154,7 +154,7 @@ groups:
       severity: ticket
     annotations:
       summary: Node {{ $labels.instance }} has as many connections as it may
-      runbook: docs/operations.md#too-many-connections
+      runbook: docs/operate/runbooks.md#too-many-connections
   - alert: PspdManyOpenFiles
     expr: process_open_fds{psp_cluster=~".*",job="pspd"} > 100000
     for: 10m
@@ -162,7 +162,7 @@ groups:
       severity: ticket
     annotations:
       summary: Node {{ $labels.instance }} has {{ $value }} files open
-      runbook: docs/operations.md#too-many-connections
+      runbook: docs/operate/runbooks.md#too-many-connections
   - alert: PspdMetaStale
     expr: psp_meta_staleness_seconds{psp_cluster=~".*"} > 10
     labels:
@@ -170,7 +170,7 @@ groups:
     annotations:
       summary: Node {{ $labels.instance }} has not heard of tenants and plans for {{ $value }} s
       description: It is cut off, or the meta group has no leader. Sessions go on; keys that are made or revoked elsewhere are not known here, and after keys.auth_max_age no tenant's key is.
-      runbook: docs/operations.md#a-node-that-is-cut-off
+      runbook: docs/operate/runbooks.md#a-node-that-is-cut-off
   - alert: PspdUsageSinkBehind
     expr: psp_usage_sink_behind_records{psp_cluster=~".*"} > 0 and increase(psp_usage_sink_failures_total{psp_cluster=~".*"}[20m]) > 0
     for: 15m
@@ -179,7 +179,7 @@ groups:
     annotations:
       summary: The usage sink fails, and lacks {{ $value }} records that {{ $labels.instance }} has for it
       description: The node's log has the cause. Nothing is lost, they wait in the ledgers.
-      runbook: docs/billing.md#failures
+      runbook: docs/reference/billing.md#failures
   - alert: PspdUsageEventsRefused
     expr: increase(psp_usage_sink_refused_events_total{psp_cluster=~".*"}[1h]) > 0
     labels:
@@ -187,7 +187,7 @@ groups:
     annotations:
       summary: The usage sink has refused events of {{ $labels.instance }} for good
       description: They are set aside, and not billed yet. The node's log names their tenants; pspd usage refused TENANT lists and resends them.
-      runbook: docs/billing.md#refused-events
+      runbook: docs/reference/billing.md#refused-events
   - alert: PspdDiskFull
     expr: psp_log_no_room{psp_cluster=~".*"} == 1 or psp_disk_short{psp_cluster=~".*"} == 1
     labels:
@@ -195,7 +195,7 @@ groups:
     annotations:
       summary: Node {{ $labels.instance }} has no room on its disk
       description: It leads nothing more. When a majority of nodes has no room, writes are refused; reads and deletions go on. All returns by itself when there is room.
-      runbook: docs/operations.md#full-disk
+      runbook: docs/operate/runbooks.md#full-disk
   - alert: PspdDiskFills
     expr: predict_linear(psp_disk_free_bytes{psp_cluster=~".*"}[1h], 86400) < psp_disk_reserve_bytes{psp_cluster=~".*"} and psp_disk_free_bytes{psp_cluster=~".*"} / psp_disk_size_bytes{psp_cluster=~".*"} < 0.4
     for: 30m
@@ -204,7 +204,7 @@ groups:
     annotations:
       summary: At the present rate, the disk of node {{ $labels.instance }} is full within a day
       description: Add space or nodes, or delete sessions.
-      runbook: docs/operations.md#full-disk
+      runbook: docs/operate/runbooks.md#full-disk
   - alert: PspdDamage
     expr: increase(psp_scrub_damage_total{psp_cluster=~".*"}[1h]) > 0 or increase(psp_replica_repairs_total{psp_cluster=~".*"}[1h]) > 0
     labels:
@@ -212,7 +212,7 @@ groups:
     annotations:
       summary: Node {{ $labels.instance }} found damaged data
       description: 'It is rebuilt from another node by itself. A disk that does this once does it again: replace it.'
-      runbook: docs/operations.md#damaged-data
+      runbook: docs/operate/runbooks.md#damaged-data
   - alert: PspdRepairStuck
     expr: psp_replicas_in_repair{psp_cluster=~".*"} > 0
     for: 15m
@@ -221,7 +221,7 @@ groups:
     annotations:
       summary: Node {{ $labels.instance }} cannot rebuild a damaged replica
       description: 'The group has one copy less. The node''s log says why: no other node gives a whole one that is new enough.'
-      runbook: docs/operations.md#damaged-data
+      runbook: docs/operate/runbooks.md#damaged-data
   - alert: PspdScrubLate
     expr: time() - (psp_scrub_last_pass_seconds{psp_cluster=~".*"} > 0 or (process_start_time_seconds{psp_cluster=~".*",job="pspd"} and psp_scrub_last_pass_seconds{psp_cluster=~".*"})) > 7 * 86400
     labels:
@@ -229,7 +229,7 @@ groups:
     annotations:
       summary: Node {{ $labels.instance }} has not read all of its data for a week
       description: There is more than storage.scrub_rate reads in storage.scrub_every, or the disk does not answer.
-      runbook: docs/operations.md#damaged-data
+      runbook: docs/operate/runbooks.md#damaged-data
   - alert: PspdSick
     expr: psp_node_sick{psp_cluster=~".*"} == 1
     for: 5m
@@ -238,7 +238,7 @@ groups:
     annotations:
       summary: 'Node {{ $labels.instance }} is too slow to lead: {{ $labels.reason }}'
       description: It has given its leaderships to others. With a second one of three like it, writes become slow.
-      runbook: docs/operations.md#slow-disk-or-processor
+      runbook: docs/operate/runbooks.md#slow-disk-or-processor
   - alert: PspdMasterKeyMissing
     expr: increase(psp_master_key_missing_total{psp_cluster=~".*"}[5m]) > 0 or (psp_master_key_missing_total{psp_cluster=~".*"} unless psp_master_key_missing_total{psp_cluster=~".*"} offset 5m and on (psp_cluster, instance) up{psp_cluster=~".*",job="pspd"} offset 5m == 1)
     labels:
@@ -246,7 +246,7 @@ groups:
     annotations:
       summary: Node {{ $labels.instance }} lacks master key {{ $labels.key }}
       description: Copies of sessions wait for it, and what is under it cannot be read there. Put the key back into the file of `secrets.master_key`, which is read every ten seconds.
-      runbook: docs/operations.md#a-secret-is-wrong
+      runbook: docs/operate/runbooks.md#a-secret-is-wrong
   - alert: PspdSecretReloadFails
     expr: psp_secret_reload_failed{psp_cluster=~".*"} == 1
     for: 5m
@@ -255,7 +255,7 @@ groups:
     annotations:
       summary: Node {{ $labels.instance }} cannot take its {{ $labels.secret }} from its file or command
       description: 'It keeps the one that it has, but may not start again: do not restart it yet. Its log has the cause.'
-      runbook: docs/operations.md#a-secret-is-wrong
+      runbook: docs/operate/runbooks.md#a-secret-is-wrong
   - alert: PspdCertificateEnds
     expr: psp_certificate_expires_seconds{psp_cluster=~".*"} - time() < 21 * 86400
     labels:
@@ -263,7 +263,7 @@ groups:
     annotations:
       summary: The certificate for {{ $labels.for }} of node {{ $labels.instance }} ends in less than three weeks
       description: Put new files in the place of the old ones. They are taken over while the node runs.
-      runbook: docs/deploy.md#certificates-between-nodes
+      runbook: docs/operate/deploy.md#certificates-between-nodes
   - alert: PspdApiKeysEnd
     expr: psp_api_keys_ending{psp_cluster=~".*"} > 0
     labels:
@@ -271,7 +271,7 @@ groups:
     annotations:
       summary: '{{ $value }} API keys end in less than two weeks'
       description: Their programs are refused from then on. `pspd key rotate` puts others in their place.
-      runbook: docs/tenants.md#api-keys
+      runbook: docs/operate/tenants.md#api-keys
   - alert: PspdErasureWaits
     expr: min_over_time(psp_erasures_waiting{psp_cluster=~".*"}[6h]) == 1 and last_over_time(psp_erasures_waiting{psp_cluster=~".*"}[1h] offset 6h)
     labels:
@@ -279,7 +279,7 @@ groups:
     annotations:
       summary: Node {{ $labels.instance }} still has on its disk what was erased six hours ago
       description: Receipts are open until it has left the disk. The node's log says why it stays.
-      runbook: docs/backup-and-erasure.md#receipts
+      runbook: docs/operate/back-up.md#receipts
   - alert: PspdBackupOverdue
     expr: max by (psp_cluster) (psp_backup_overdue_seconds{psp_cluster=~".*"}) > 6 * 3600
     for: 5m
@@ -288,7 +288,7 @@ groups:
     annotations:
       summary: A verified backup has been due for {{ $value | humanizeDuration }}
       description: Runs fail or take too long, or no node can run them. The console's Backups page says which.
-      runbook: docs/backup-and-erasure.md#when-an-alert-fires
+      runbook: docs/operate/back-up.md#when-an-alert-fires
   - alert: PspdBackupFailed
     expr: max by (psp_cluster) (psp_backup_failed{psp_cluster=~".*"}) == 1
     for: 15m
@@ -297,7 +297,7 @@ groups:
     annotations:
       summary: The cluster has failed to create, verify or prune its backups
       description: The console's Backups page has the error. A failed backup is repeated within an hour, and a failed pruning after the next backup.
-      runbook: docs/backup-and-erasure.md#when-an-alert-fires
+      runbook: docs/operate/back-up.md#when-an-alert-fires
   - alert: PspdBackupPlaceMissing
     expr: psp_backup_node_ready{psp_cluster=~".*"} == 0
     for: 15m
@@ -306,7 +306,7 @@ groups:
     annotations:
       summary: Node {{ $labels.instance }} cannot run backups
       description: 'The Backups page of its console says why. Usually it does not find the cluster''s place at backup.to: mount the shared folder, or correct its AWS_ variables.'
-      runbook: docs/backup-and-erasure.md#when-an-alert-fires
+      runbook: docs/operate/back-up.md#when-an-alert-fires
   - alert: PspdRegionLost
     expr: max by (psp_cluster, lost) (psp_region_lost{psp_cluster=~".*"}) == 1
     labels:
@@ -314,7 +314,7 @@ groups:
     annotations:
       summary: The region with the number {{ $labels.lost }} is lost
       description: 'Others serve what its tenants want taken over. It comes back by itself when its nodes do: `pspd region status`.'
-      runbook: docs/regions.md#alerts
+      runbook: docs/operate/regions.md#alerts
   - alert: PspdRegionSilent
     expr: max by (psp_cluster, region) (up{psp_cluster=~".*",job="pspd"}) == 0
     for: 1m
@@ -323,7 +323,7 @@ groups:
     annotations:
       summary: No node of region {{ $labels.region }} answers
       description: Tenants with manual failover wait for `pspd region failover`. Say it only of a region that serves no clients.
-      runbook: docs/regions.md#alerts
+      runbook: docs/operate/regions.md#alerts
   - alert: PspdLinkCut
     expr: rate(psp_node_detours_total{psp_cluster=~".*"}[5m]) > 0
     for: 5m
@@ -332,7 +332,7 @@ groups:
     annotations:
       summary: Node {{ $labels.instance }} reaches some others only by way of a third
       description: 'Everything works, more slowly, for as long as there is a way round: `pspd cluster status` on both sides shows which nodes do not answer.'
-      runbook: docs/regions.md#alerts
+      runbook: docs/operate/regions.md#alerts
   - alert: PspdCopiesBehind
     expr: psp_copies_lag_seconds{psp_cluster=~".*"} > 60
     for: 5m
@@ -341,7 +341,7 @@ groups:
     annotations:
       summary: Region {{ $labels.to }} is behind what node {{ $labels.instance }} leads
       description: If the region of {{ $labels.instance }} is lost now, what region number {{ $labels.to }} lacks waits until it is back, and may be a conflict then.
-      runbook: docs/regions.md#alerts
+      runbook: docs/operate/regions.md#alerts
   - alert: PspdSuccessorSilent
     expr: rate(psp_copies_degraded_total{psp_cluster=~".*"}[5m]) > 0
     for: 5m
@@ -350,7 +350,7 @@ groups:
     annotations:
       summary: Requests of `geo-sync` tenants do without the region that would take over, or are refused
       description: 'It does not answer node {{ $labels.instance }}. It comes back by itself, or `pspd region failover` says that it is lost: then the next region takes its place.'
-      runbook: docs/regions.md#alerts
+      runbook: docs/operate/regions.md#alerts
   - alert: PspdConflictsWait
     expr: sum by (psp_cluster) (psp_conflicts_waiting{psp_cluster=~".*"}) > 0
     labels:
@@ -358,4 +358,4 @@ groups:
     annotations:
       summary: '{{ $value }} versions of sessions were lost with a region and found again'
       description: '`pspd region status` says of which tenants. They choose: `pspd session conflicts`, then `pspd session choose`, or the same by HTTP.'
-      runbook: docs/regions.md#alerts
+      runbook: docs/operate/regions.md#alerts

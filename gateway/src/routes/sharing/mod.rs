@@ -1,4 +1,4 @@
-//! The routes by which several agents share one login. `docs/sharing-api.md` describes them.
+//! The routes by which several agents share one login. `docs/reference/sharing-api.md` describes them.
 //!
 //! | file | what |
 //! |---|---|

@@ -72,22 +72,22 @@ pub struct Config {
     /// Export of usage records.
     #[serde(default)]
     pub usage: UsageConfig,
-    /// The [webhooks](webhooks.md) of tenants. Set the same values on all nodes.
+    /// The [webhooks](../guides/notifications.md) of tenants. Set the same values on all nodes.
     #[serde(default)]
     pub webhooks: WebhooksConfig,
-    /// Single sign-on to the [console](console.md). Set the same values on all nodes.
+    /// Single sign-on to the [console](../operate/single-sign-on.md). Set the same values on all nodes.
     #[serde(default)]
     pub sso: SsoConfig,
-    /// The autoscaler: see [Scaling](scaling.md). Set the same values on all nodes of a region.
+    /// The autoscaler: see [Scaling](../operate/scale.md). Set the same values on all nodes of a region.
     #[serde(default)]
     pub scale: ScaleConfig,
-    /// Scheduled [backups](backup-and-erasure.md). Set the same values on all nodes that may run them.
+    /// Scheduled [backups](../operate/back-up.md). Set the same values on all nodes that may run them.
     #[serde(default)]
     pub backup: BackupConfig,
     /// What the node logs.
     #[serde(default)]
     pub log: LogConfig,
-    /// [Traces](traces.md) by OpenTelemetry. Set the same values on all nodes.
+    /// [Traces](../operate/traces.md) by OpenTelemetry. Set the same values on all nodes.
     #[serde(default)]
     pub traces: TracesConfig,
     /// Time limits for the steps of a shutdown.
@@ -153,14 +153,14 @@ pub struct SecretFiles {
     pub master_key_command: Vec<String>,
     /// File with the cluster secret: 64 hexadecimal digits, the same on every node. It authenticates consistency tokens
     /// and list cursors, signs exports, and seals the console's cookies and links. Each
-    /// [replacement](credentials.md) adds a line.
+    /// [replacement](../operate/rotate-secrets.md) adds a line.
     pub cluster_secret: PathBuf,
     /// File with the API key of `default`, the cluster's own tenant: at least 22 letters, digits, `-`, `_` or `.`, the
     /// same on every node.
     pub api_key: PathBuf,
     /// File with the operator's key, in the form of an API key, the same on every node. It opens the administration of
     /// tenants, plans and backups on the admin listener. Without it, tenants cannot be created. It has two lines while it is
-    /// [replaced](credentials.md).
+    /// [replaced](../operate/rotate-secrets.md).
     #[serde(default)]
     pub operator_key: Option<PathBuf>,
     /// File with a token that is sent to `usage.sink` as a bearer token. Default: no token.

@@ -1,4 +1,4 @@
-//! `docs/configuration.md`, made of the doc comments, types and defaults of [`Config`]. The test fails while the page
+//! `docs/reference/configuration.md`, made of the doc comments, types and defaults of [`Config`]. The test fails while the page
 //! differs; `WRITE_DOCS=1 cargo test -p environment the_configuration_page` writes it.
 
 use std::collections::BTreeMap;
@@ -211,7 +211,7 @@ fn the_configuration_page_has_every_key_as_the_program_reads_it() {
     let all = structs();
     let mut page = OPENING.to_owned();
     section(&mut page, "", &all["Config"], &all, &defaults());
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/configuration.md");
     #[expect(clippy::disallowed_methods, reason = "a switch of this test")]
     if std::env::var("WRITE_DOCS").is_ok() {
         std::fs::write(&file, &page).expect("the page can be written");
@@ -219,6 +219,6 @@ fn the_configuration_page_has_every_key_as_the_program_reads_it() {
     let written = std::fs::read_to_string(&file).unwrap_or_default();
     assert!(
         written == page,
-        "docs/configuration.md is not what the source says: WRITE_DOCS=1 cargo test -p environment the_configuration_page writes it"
+        "docs/reference/configuration.md is not what the source says: WRITE_DOCS=1 cargo test -p environment the_configuration_page writes it"
     );
 }

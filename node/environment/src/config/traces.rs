@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-/// [Traces](traces.md) by OpenTelemetry. Set the same values on all nodes.
+/// [Traces](../operate/traces.md) by OpenTelemetry. Set the same values on all nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TracesConfig {

@@ -1,4 +1,4 @@
-// The exit codes of docs/cli.md.
+// The exit codes of docs/reference/command-line.md.
 
 import { CommanderError } from 'commander';
 import { PSPError } from '../errors.js';

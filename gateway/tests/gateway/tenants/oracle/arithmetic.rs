@@ -1,4 +1,4 @@
-//! The oracle: what a month costs by `docs/billing.md`.
+//! The oracle: what a month costs by `docs/reference/billing.md`.
 //!
 //! It keeps a tenant's whole history and recomputes each invoice from it, day by day. It shares only the calendar with
 //! the product. Money is in micro-dollars, and time in milliseconds since 1970.

@@ -1,4 +1,4 @@
-//! The contract of `docs/sharing-api.md`, through the real gateway and service.
+//! The contract of `docs/reference/sharing-api.md`, through the real gateway and service.
 
 mod audit;
 mod history_routes;
