@@ -19,7 +19,7 @@ help: ## Show the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
 
 run: ## Run a three-node region on this machine (NODES, PORT and DATA change it; PSPD=path skips the build)
-	@$(if $(PSPD),,.ci/setup build)
+	@.ci/setup $(if $(PSPD),,build)
 	@.ci/build run $(if $(PSPD),"$(PSPD)")
 	.run/pspd dev --nodes $(NODES) --port $(PORT) --data $(DATA)
 

@@ -12,7 +12,9 @@ const started = performance.now();
 /** Prints a line with the time since the start. */
 export const say = (text) => console.log(`${((performance.now() - started) / 1000).toFixed(1).padStart(6)} s  ${text}`);
 
-export const executablePath = process.env.CHROMIUM ?? '/usr/bin/chromium';
+/** The path of the browser. */
+export const executablePath = process.env.CHROMIUM;
+assert(executablePath, 'CHROMIUM is not set: run `.ci/setup browser && . .ci/env`');
 
 const ADMIN_OFFSET = 100;
 const PEER_OFFSET = 200;

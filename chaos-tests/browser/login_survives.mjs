@@ -6,7 +6,7 @@
 // storageState is stored through node 0 of a fresh three-node cluster; the leader of the session's shard is killed
 // with SIGKILL; another node returns it; a new browser starts from it and is logged in. The storageState that comes
 // back, and the one that the new browser gives, equal the first as JSON. Prints what it did; exits non-zero at the
-// first thing that is not so. Needs Chromium (CHROMIUM=path names another than /usr/bin/chromium).
+// first thing that is not so. Needs the path of Chromium in CHROMIUM, which `. .ci/env` sets.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
