@@ -114,7 +114,7 @@ stop:
   closeSeconds: 10
 
 # Admission policies: no rollout stops a node while another is down, and no manifest lowers the number of nodes.
-# They need Kubernetes 1.30, and the right to create them.
+# Helm needs the right to create them. Before Kubernetes 1.30, the chart leaves them out and warns.
 guards:
   enabled: true
 

@@ -104,9 +104,32 @@ def test_the_statefulset_has_no_number_of_replicas_and_the_selector_of_a_migrate
         assert f"expressions='{json.dumps(spec['selector']['matchExpressions'])}'" in script
 
 
-def test_a_kubernetes_without_admission_policies_needs_consent() -> None:
-    assert "guards.enabled=false" in helm(["template", "psp-edge"], {}, version="1.29.9").stderr
-    assert helm(["template", "psp-edge"], {"guards": {"enabled": False}}, version="1.27.0").returncode == 0
+@pytest.mark.parametrize("version", ["1.27.0", "1.29.9-eks-1"])
+def test_a_kubernetes_without_admission_policies_gets_all_other_objects(version: str) -> None:
+    rendered = helm(["template", "--namespace=test", "psp-edge"], {}, version=version)
+    assert rendered.returncode == 0, rendered.stderr
+    objects = [it for it in yaml.load_all(rendered.stdout, yaml.CSafeLoader) if it]
+    (nodes,) = (it for it in objects if it["kind"] == "StatefulSet")
+    assert version[:4] in nodes["metadata"].pop("annotations")["psp-edge/missing-guards"]
+    # The pods are the same, so the policies that come with a newer Kubernetes cover them without a restart.
+    assert objects == [it for it in render("defaults") if "AdmissionPolicy" not in it["kind"]]
+
+
+@pytest.mark.parametrize(
+    ("version", "enabled", "reason"),
+    [("1.28.0", True, "1.28.0"), ("1.30.0", False, "guards.enabled"), ("1.30.0-gke.1", True, "")],
+)
+def test_the_notes_name_each_missing_guard(tmp_path: Path, version: str, enabled: bool, reason: str) -> None:
+    # `helm template` prints no notes, so a copy of the chart has them as a document.
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    (chart / "templates/notes.yaml").write_text('notes: {{ include "psp-edge/templates/NOTES.txt" . | toJson }}')
+    arguments = ["template", "--show-only=templates/notes.yaml", "psp-edge"]
+    rendered = helm(arguments, {"guards": {"enabled": enabled}}, chart, version)
+    assert rendered.returncode == 0, rendered.stderr
+    warning = yaml.safe_load(rendered.stdout)["notes"].partition("WARNING")[2]
+    guards = {it["metadata"]["name"].split(".")[0] for it in render("defaults") if "AdmissionPolicy" in it["kind"]}
+    assert reason in warning
+    assert set(re.findall(r"^  (\w+):", warning, re.MULTILINE)) == (guards if reason else set())
 
 
 def test_policies_that_are_left_do_not_match_a_release_without_guards() -> None:

@@ -34,7 +34,7 @@ check() {
         refuse "a rollout of $name has not ended. Wait for it, or run: kubectl -n $namespace rollout undo statefulset/$name"
     [ -n "$without_guards" ] || kubectl get validatingadmissionpolicybinding "majority.$name.$namespace" >/dev/null ||
         refuse "no admission policy would guard the next rollout: apply the new chart first, without force, which creates" \
-            "the policies although the StatefulSet is refused. With guards.enabled=false, add --without-guards"
+            "the policies although the StatefulSet is refused. With guards.enabled=false or before Kubernetes 1.30, add --without-guards"
 }
 
 change_revisions() {

@@ -1,6 +1,15 @@
 {{/* "true" unless the admission policies are turned off. After `--reuse-values`, the value may be missing. */}}
-{{- define "psp-edge.isGuarded" -}}
+{{- define "psp-edge.wantsGuards" -}}
 {{- if dig "enabled" true (.Values.guards | default dict) }}true{{ end -}}
+{{- end }}
+
+{{/* Why the release has no admission policies. Empty if it has them. */}}
+{{- define "psp-edge.whyUnguarded" -}}
+{{- if not (include "psp-edge.wantsGuards" .) -}}
+guards.enabled is false
+{{- else if semverCompare "<1.30.0-0" .Capabilities.KubeVersion.Version -}}
+admission policies need Kubernetes 1.30, and this is {{ .Capabilities.KubeVersion.Version }}
+{{- end -}}
 {{- end }}
 
 {{/* What the policies for the deletion of a node's pod share. An eviction is no such request. */}}

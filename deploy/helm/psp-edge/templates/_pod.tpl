@@ -60,7 +60,7 @@ command:
 {{- $scripts := print ($root.Files.Get "scripts/common.sh") ($root.Files.Get (printf "scripts/start-%s.sh" .component)) -}}
 metadata:
   labels: {{- toYaml (merge (include "psp-edge.selector" . | fromYaml) ($own.podLabels | default dict)) | nindent 4 }}
-    {{- if and $isNode (not (include "psp-edge.isGuarded" $root)) }}
+    {{- if and $isNode (not (include "psp-edge.wantsGuards" $root)) }}
     psp-edge/guard: "off"
     {{- end }}
   annotations:

@@ -4,10 +4,7 @@ Admission policies with which the API server refuses what would cost a group its
 They outlive the release. So they also hold against a rollback to a chart without them. And an API server never sees a
 change of a parameter again once no binding has named its kind (kubernetes/kubernetes#130887).
 */ -}}
-{{- if include "psp-edge.isGuarded" . }}
-{{- if semverCompare "<1.30.0-0" .Capabilities.KubeVersion.Version }}
-{{- fail (printf "Kubernetes %s has no admission policies, so a rollout could stop a majority of the nodes: use 1.30 or later, or accept that with guards.enabled=false" .Capabilities.KubeVersion.Version) }}
-{{- end }}
+{{- if not (include "psp-edge.whyUnguarded" .) }}
 {{- $name := include "psp-edge.name" . }}
 {{- $namespace := .Release.Namespace }}
 {{- $node := dict "root" . "component" "node" }}

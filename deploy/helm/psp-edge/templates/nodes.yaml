@@ -12,10 +12,11 @@ every kind of apply is refused. Else the first one could reset the number, or be
 */ -}}
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
 {{- $isOld := and $live (not $live.spec.selector.matchExpressions) -}}
+{{- $whyUnguarded := include "psp-edge.whyUnguarded" . -}}
 {{- $replicas := 0 -}}
 {{- if $isOld -}}
-{{- if not (include "psp-edge.isGuarded" .) -}}
-{{- fail (printf "the StatefulSet %s is from the chart of 0.9.0, so with guards.enabled=false a rollback could remove nodes without a drain. Replacing it (--force-replace, kubectl replace) stops all nodes but one, even after the migration. Run this script of the chart, which stops no pod, and upgrade again: sh scripts/migrate.sh %s %s --without-guards" $name .Release.Namespace $name) -}}
+{{- if $whyUnguarded -}}
+{{- fail (printf "the StatefulSet %s is from the chart of 0.9.0, so without guards (%s) a rollback could remove nodes without a drain. Replacing it (--force-replace, kubectl replace) stops all nodes but one, even after the migration. Run this script of the chart, which stops no pod, and upgrade again: sh scripts/migrate.sh %s %s --without-guards" $name $whyUnguarded .Release.Namespace $name) -}}
 {{- end -}}
 {{- $managers := list -}}
 {{- range $live.metadata.managedFields -}}
@@ -26,9 +27,14 @@ every kind of apply is refused. Else the first one could reset the number, or be
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "psp-edge.metadata" $node | nindent 2 }}
-    {{- if not (include "psp-edge.isGuarded" .) }}
+    {{- if not (include "psp-edge.wantsGuards" .) }}
     psp-edge/guard: "off"
     {{- end }}
+  {{- with $whyUnguarded }}
+  {{- /* For tools that show no notes. */}}
+  annotations:
+    psp-edge/missing-guards: {{ printf "%s: %s" (include "psp-edge.guards" $ | fromYaml | keys | sortAlpha | join ", ") . | quote }}
+  {{- end }}
 spec:
   {{- with $replicas }}
   replicas: {{ int . }}
