@@ -9,6 +9,7 @@
 // / shows "Sign out" or a button "Sign in". Its `api()` says whether a call has worked, and refreshes if it must.
 // /api/moved redirects to /api/refresh. So does /orders without a valid cookie, and /api/refresh then redirects back.
 // /api/later redirects there after `release`. /redirect/STATUS?URL redirects to any URL, and /echo shows a request.
+// /graphql has a refresh among other mutations. The page's `order(item)` uses both.
 // /cookie?LINE shows a request's cookies, and sets one.
 // `node rotating-site.mjs MODE [HOST]` prints the address. /control/NAME calls a control and returns the counts.
 
@@ -29,8 +30,8 @@ const storage = mode === 'session' ? sessionStorage : localStorage;
 const stored = () => JSON.parse(storage.tokens ?? '{}');
 let memory = stored();
 const tokens = () => (mode === 'memory' ? memory : stored());
-async function getTokens(path) {
-  const response = await fetch(path, { method: 'POST', body: JSON.stringify({ token: tokens().refresh }) });
+async function getTokens(path, body = { token: tokens().refresh }) {
+  const response = await fetch(path, { method: 'POST', body: JSON.stringify(body) });
   // Like many real sites, it logs out after any failure.
   memory = response.ok ? await response.json() : {};
   if (!memory.refresh) storage.removeItem('tokens');
@@ -45,6 +46,16 @@ async function api() {
     if (!canRefresh || !(await getTokens((localStorage.provider ?? '') + '/api/refresh'))) break;
   }
   return false;
+}
+async function order(item) {
+  const body = JSON.stringify({ query: 'mutation ($item: Int) { order(item: $item) { item } }', variables: { item } });
+  const send = () => fetch('/graphql', { method: 'POST', body, headers: { Authorization: 'Bearer ' + tokens().access } })
+    .then((response) => response.json());
+  const result = await send();
+  if (!result.errors) return result;
+  const query = 'mutation ($token: String) { refreshToken(token: $token) { access refresh } }';
+  await getTokens('/graphql', { query, variables: { token: tokens().refresh } });
+  return send();
 }
 async function show() {
   document.body.innerHTML = (await api()) ? 'Sign out' : '<button onclick="logIn()">Sign in</button>';
@@ -69,7 +80,7 @@ export function optionsFor(url) {
 
 /** Starts the site. `held` has the user agent of each refresh whose answer waits for `release`. */
 export async function startRotatingSite(mode, host = '127.0.0.1') {
-  const counts = { logins: 0, rotations: 0, reuses: 0, refused: 0, icons: 0, held: [] };
+  const counts = { logins: 0, rotations: 0, reuses: 0, refused: 0, icons: 0, orders: 0, held: [] };
   const [accessTokens, refreshTokens] = [new Map(), new Map()];
   let gate, open, nextStatus, padding, announced, comparesAgents;
   const controls = {
@@ -141,6 +152,12 @@ export async function startRotatingSite(mode, host = '127.0.0.1') {
     } else if (path === '/api/login') {
       counts.logins++;
       json(issue({ agent: request.headers['user-agent'] }, response));
+    } else if (path === '/graphql') {
+      const { query, variables } = JSON.parse(body);
+      if (query.includes('refreshToken')) return json(rotate(cookies.refresh ?? variables.token, response));
+      const isAllowed = accessTokens.has(cookies.access ?? request.headers.authorization.slice('Bearer '.length));
+      if (isAllowed) counts.orders++;
+      json(isAllowed ? variables : { errors: [{ message: 'expired' }] });
     } else if (path === '/api/me') {
       const login = accessTokens.get(cookies.access ?? request.headers.authorization?.slice('Bearer '.length));
       if (login && comparesAgents && login.agent !== request.headers['user-agent']) login.isRevoked = true;

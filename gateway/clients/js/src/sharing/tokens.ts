@@ -115,6 +115,15 @@ export function spendsNothing(request: SiteRequest): boolean {
   return request.method === 'OPTIONS' || (grant !== undefined && !/refresh/i.test(grant.value));
 }
 
+/** Whether the body or the query has a value of a state that either side names like a refresh token. */
+export function carriesRefreshToken(request: SiteRequest, state: StorageState): boolean {
+  const sent = sentFields({ ...request, headers: {} });
+  const stored = stateFields(state).filter(({ value }) => value.length >= SECRET_LENGTH);
+  const tokens = valuesOf(stored.filter(isRefreshToken));
+  return sent.some((field) => tokens.some((token) => field.value.includes(token)) ||
+    (isRefreshToken(field) && valuesOf(stored).includes(field.value)));
+}
+
 /** The refresh tokens that the page's script has put into a request. If nothing is named like one, `token` may be. */
 export function sentTokens(request: SiteRequest): string[] {
   const sent = sentFields(request);

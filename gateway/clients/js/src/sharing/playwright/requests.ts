@@ -244,7 +244,12 @@ export class Requests {
       send: () => sender.send(headers),
       whyNotSent: () => sender.cause,
       answer: (answer, isOwnSite) => sender.answer(answer, isOwnSite ? headers.origin : undefined),
-      pass: () => sender.pass(headers),
+      pass: async () => {
+        const pause = this.#pause;
+        await pause;
+        // The response to the cookies from before a restore could end the restored login.
+        await (pause && !isLoaded() ? bounded(route.abort()).catch(ignore) : sender.pass(headers));
+      },
       abort: () => bounded(route.abort()).catch(ignore),
       reload: () => this.reload(frame ? [frame.page()] : [], () => Promise.resolve()),
       unload: () => this.#park(frame?.page()),

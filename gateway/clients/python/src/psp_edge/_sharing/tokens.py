@@ -9,7 +9,7 @@ import json
 import re
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from email.utils import mktime_tz, parsedate_tz
 from typing import NamedTuple
 from urllib.parse import parse_qsl, unquote, urlsplit
@@ -143,6 +143,16 @@ def spends_nothing(request: SiteRequest) -> bool:
     """Whether a request to a refresh endpoint spends no refresh token: a preflight, or another grant of OAuth."""
     grants = [it.value for it in _sent_fields(request) if re.fullmatch(r"(?i)grant_?type", it.name)]
     return request.method == "OPTIONS" or (bool(grants) and "refresh" not in grants[0].lower())
+
+
+def carries_refresh_token(request: SiteRequest, state: State) -> bool:
+    """Whether the body or the query has a value of a state that either side names like a refresh token."""
+    stored = [it for it in _state_fields(state) if len(it.value) >= _SECRET_LENGTH]
+    tokens = _values(it for it in stored if it.is_refresh_token)
+    return any(
+        any(token in field.value for token in tokens) or (field.is_refresh_token and field.value in _values(stored))
+        for field in _sent_fields(replace(request, headers={}))
+    )
 
 
 def sent_tokens(request: SiteRequest) -> set[str]:

@@ -61,6 +61,9 @@ class _Held:
         await self._sender.answer(answer, self.content.headers.get("origin") if is_own_site else None)
 
     async def pass_on(self) -> None:
+        # The response to the cookies from before a restore could end the restored login.
+        if await self._requests.await_pause() and not self.is_alive():
+            return await self.abort()
         await self._sender.pass_on(self.content.headers)
 
     async def abort(self) -> None:
@@ -284,6 +287,13 @@ class Requests:
             await unload(hop.page)
         await hop.abort()
 
+    async def await_pause(self) -> bool:
+        """Waits while the storage is replaced, and returns whether it had to."""
+        was_paused = self._is_paused
+        while self._is_paused:
+            await self._runtime.sleep(POLL)
+        return was_paused
+
     async def _route(self, route: Any, request: Any) -> None:
         try:
             # The document may change during any wait.
@@ -293,8 +303,7 @@ class Requests:
                 await self._learn(request)
                 await self.intercept()
             if not self.is_refresh(request.url):
-                while self._is_paused:
-                    await self._runtime.sleep(POLL)
+                await self.await_pause()
                 await done(route.fallback())
                 return
             self._seen.add(request)
