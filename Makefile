@@ -1,7 +1,7 @@
 # What a person types. Each target first installs what a fresh Debian machine with Rust lacks, and says so.
 
 .DEFAULT_GOAL := help
-.PHONY: help run test full console compatibility billing backups release dist deb deb-test image-test fmt lint docs chaos soak upgrade mutants fuzz figures kubernetes million bench bench-growth bench-peers
+.PHONY: help run test full console compatibility billing backups version release dist deb image packages deb-test image-test fmt lint docs chaos soak upgrade mutants fuzz figures kubernetes million bench bench-growth bench-peers
 
 # Debian's ccache, if it is installed.
 export PATH := /usr/lib/ccache:$(PATH)
@@ -57,6 +57,10 @@ backups: ## Try backups on a real S3 server, over 400 days and with each damage,
 	@$(if $(WEED),,[ -x .run/seaweedfs/bin/weed ] || micromamba create --yes --quiet --prefix $(CURDIR)/.run/seaweedfs --channel conda-forge seaweedfs)
 	WEED="$(or $(WEED),$(CURDIR)/.run/seaweedfs/bin/weed)" cargo test --workspace --all-features --test node -- --ignored --nocapture backup_service:: survivors::
 
+version: ## Prepare a release: set VERSION for server, chart and packages, and make the data format final
+	@.ci/setup
+	@.ci/version release "$(VERSION)"
+
 release: ## Build what operators run, target/guided/pspd: laid out by a load that it carries on this machine (40 to 80 minutes on two processors)
 	@.ci/setup build
 	@deploy/build
@@ -68,6 +72,14 @@ dist: $(if $(PSPD),,release) ## Build a tarball with the program, in target/dist
 deb: $(if $(PSPD),,release) ## Build the Debian package, in target/debian (PSPD=path skips the build of the program)
 	@.ci/setup deb
 	@deploy/debian/build "$(or $(PSPD),target/guided/pspd)"
+
+image: $(if $(PSPD),,release) ## Build the container image as an archive, in target/dist, as root (PSPD=path skips the build of the program)
+	@.ci/setup dist image
+	@deploy/docker/build "$(or $(PSPD),target/guided/pspd)"
+
+packages: ## Build the npm package and the wheel, in target/dist
+	@.ci/setup packages
+	@deploy/packages
 
 deb-test: ## Install, run, upgrade and remove a package under systemd in a container, as root (PSPD=path skips the build; PSPD_BEFORE=path is the older program)
 	@.ci/setup $(if $(PSPD),,build) deb deb-test
