@@ -34,9 +34,9 @@ def source_files(root: Path) -> Iterator[Path]:
         yield from (Path(folder, name) for name in sorted(files))
 
 
-def slug(heading: str, separator: str = "-") -> str:
+def slug(heading: str) -> str:
     """Returns the anchor that GitHub gives a heading."""
-    return re.sub(r"[^\w\- ]", "", heading.strip().lower()).replace(" ", separator)
+    return re.sub(r"[^\w\- ]", "", heading.strip().lower()).replace(" ", "-")
 
 
 def resolve(page: Path, address: str) -> tuple[Path, str] | None:
@@ -80,3 +80,13 @@ def anchors(tokens: list[Token]) -> set[str]:
     """Returns the anchors of a page's headings and HTML elements."""
     html = "".join(token.content for _, token in walk(tokens) if token.type.startswith("html_"))
     return {name for name, _ in headings(tokens)} | set(re.findall(r'\b(?:id|name)="([^"]+)"', html))
+
+
+def navigation(root: Path) -> dict[str, dict[str, Path]]:
+    """Reads the manual's contents page: by section and title, the page of the first link in each list item."""
+    contents = root / "docs/README.md"
+    sections: dict[str, dict[str, Path]] = {}
+    for section in contents.read_text().split("\n## ")[1:]:
+        entries = re.findall(r"^- \[(.+?)\]\((.+?\.md)\)", section, re.MULTILINE)
+        sections[section.split("\n")[0]] = {title: (contents.parent / path).resolve() for title, path in entries}
+    return sections

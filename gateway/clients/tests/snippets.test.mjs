@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, join, relative } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { PSP, SessionNotFoundError } from '../js/dist/index.js';
+import { startShop } from './guides/shop.mjs';
 import { startCluster } from './support/cluster.mjs';
 import { testForms } from './support/forms.mjs';
 import { CLIENTS, run } from './support/programs.mjs';
@@ -49,11 +50,21 @@ after(async () => {
   if (cwd) await rm(cwd, { recursive: true, force: true });
 });
 
-test("the three agents of the README's script are logged in", async () => {
-  const [, script] = readFileSync(join(ROOT, 'README.md'), 'utf8').match(/^```js\n(.*?)^```$/ms);
-  await writeFile(join(cwd, 'login.mjs'), script);
-  const output = await run(['node', 'login.mjs'], { cwd, env: cluster.env });
-  assert.equal(output.trim(), "[ 'logged in', 'logged in', 'logged in' ]");
+test("the three agents of the README's script share a login whose tokens rotate", async (t) => {
+  const shop = await startShop();
+  t.after(shop.stop);
+  const response = await fetch(`${shop.url}/api/login`, { method: 'POST', body: '{"password": "sesame"}' });
+  const tokens = await response.json();
+  const localStorage = ['access_token', 'refresh_token'].map((name) => ({ name, value: tokens[name] }));
+  const psp = new PSP({ endpoint: cluster.env.PSP_ENDPOINT, apiKey: cluster.env.PSP_API_KEY });
+  await psp.save('shop', { cookies: [], origins: [{ origin: shop.url, localStorage }] });
+  shop.expire();
+
+  const readme = readFileSync(join(ROOT, 'README.md'), 'utf8');
+  const [, script, output] = readme.match(/^```js\n(.*?)^```\n\n```text\n(.*?)^```$/ms);
+  await writeFile(join(cwd, 'agents.mjs'), script.replaceAll('http://127.0.0.1:8700', shop.url));
+  assert.equal(await run(['node', 'agents.mjs'], { cwd, env: cluster.env }), output);
+  assert.equal(shop.counts.reuses, 0);
 });
 
 for (const page of pages) {

@@ -1,0 +1,63 @@
+"""Tests of the link check and the generators, and of the addresses that releases print."""
+
+import json
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+import forwards
+import links
+import pages
+import reference_metrics
+from build import write
+
+RELEASED = pages.ROOT / "node/tests/released"
+# What reaches users. The page.rs files are tests.
+SHIPPED = ["deploy", "gateway", "node", "raft", "storage", ":!*/tests/*", ":!*/test_*", ":!*/page.rs", ":!deploy/build"]
+
+
+def test_every_address_that_a_release_prints_still_works() -> None:
+    commits = (RELEASED / "commits").read_text().split()
+    lines = subprocess.check_output(["git", "grep", "-hIF", "docs/", *commits, "--", *SHIPPED], cwd=pages.ROOT)
+    printed = set(links.NAMED_PATH.findall(re.sub(r"(?m)^\s*//.*", "", lines.decode())))
+    assert "docs/operations.md#full-disk" in printed
+    broken = sorted(address for address in printed if links.fault(pages.ROOT, pages.ROOT / "README.md", address))
+    assert not broken, 'add a moved page to forwards.toml, or keep a renamed anchor with <a id="..."></a>'
+
+
+def test_the_contents_list_every_page() -> None:
+    docs = pages.ROOT / "docs"
+    listed = {page for section in pages.navigation(pages.ROOT).values() for page in section.values()}
+    assert set(docs.rglob("*.md")) - listed - {docs / name for name in ["README.md", *forwards.MOVED]} == set()
+
+
+def test_only_broken_links_are_reported(tmp_path: Path) -> None:
+    write(tmp_path / "docs/a.md", b'# The `a_b` flag: why?\n## Same\n## Same\n<a id="kept"></a>\n\n```\n# Code\n```')
+    good = "[a](docs/a.md#the-a_b-flag-why) [b](docs/a.md#same-1) [c](docs/a.md#kept) `[d](no.md)` [e](https://e.test)"
+    write(tmp_path / "README.md", f"{good}\n\n[two\nlines](docs/a.md#code) ![f](no.png) [g](#no) [h](..)".encode())
+    write(tmp_path / "alerts.yml", b"docs/a.md#same https://e.test/docs/b.md\ndocs/a.md#gone, see docs/b.md.")
+    assert list(links.faults(tmp_path)) == [
+        "README.md:3: docs/a.md#code: no such anchor",
+        "README.md:3: no.png: no such file",
+        "README.md:3: #no: no such anchor",
+        "README.md:3: ..: no such file",
+        "alerts.yml:2: docs/a.md#gone: no such anchor",
+        "alerts.yml:2: docs/b.md: no such file",
+    ]
+
+
+def test_the_metrics_have_the_types_and_labels_that_releases_served() -> None:
+    metrics = reference_metrics.read(pages.ROOT)
+    served = [item for file in RELEASED.glob("*/metrics.json") for item in json.loads(file.read_text()).items()]
+    assert served
+    for name, metric in served:
+        assert metrics[name].kind == metric["type"], name
+        assert metrics[name].labels >= set(metric.get("labels", ())) - {"le"}, name
+
+
+def test_a_metric_without_help_is_an_error(tmp_path: Path) -> None:
+    write(tmp_path / "node/src/metrics.rs", b'gauge!("psp_new").set(1.0);')
+    with pytest.raises(SystemExit, match="psp_new"):
+        reference_metrics.read(tmp_path)
