@@ -1,7 +1,7 @@
 # What a person types. Each target first installs what a fresh Debian machine with Rust lacks, and says so.
 
 .DEFAULT_GOAL := help
-.PHONY: help run test full console compatibility billing backups version release dist deb image packages deb-test image-test fmt lint docs chaos soak upgrade mutants fuzz figures kubernetes million bench bench-growth bench-peers
+.PHONY: help run test full console compatibility billing backups version release dist deb image packages deb-test image-test fmt lint docs site chaos soak upgrade mutants fuzz figures kubernetes million bench bench-growth bench-peers
 
 # Debian's ccache, if it is installed.
 export PATH := /usr/lib/ccache:$(PATH)
@@ -178,3 +178,7 @@ bench-peers: ## Measure ours beside etcd, NATS, Redis, Valkey, PostgreSQL and ng
 docs: ## Build the documentation of the code
 	@.ci/setup build
 	@.ci/build docs
+
+site: ## Build the manual as a website with search, in .run/site/html (needs no Rust)
+	@.ci/setup packages
+	@.ci/site build
