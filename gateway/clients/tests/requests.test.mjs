@@ -353,26 +353,64 @@ test('a single attempt follows no leader', async (t) => {
   assert.deepEqual(leader.requests, []);
 });
 
-test('each method refuses an unknown option, a wrong type and a surplus argument', async (t) => {
+test('each method that is newer than 0.9.0 refuses an unknown option, a wrong type and a surplus argument', async (t) => {
   const only = await node(t, CREATED);
   const psp = client([only]);
-  const settings = { endpoint: only.url, apiKey: KEY };
   const browser = { newContext: assert.fail };
-  const before = { save: [STATE], restore: [only.url], changes: ['1.1'], rollback: ['1.1'], refresh: [assert.fail],
+  const before = { changes: ['1.1'], rollback: ['1.1'], refresh: [assert.fail],
     lock: [assert.fail], use: [browser, assert.fail] };
-  const methods = Object.getOwnPropertyNames(PSP.prototype).filter((name) => !['constructor', 'list'].includes(name));
+  const tolerant = ['constructor', 'save', 'load', 'get', 'restore', 'delete'];
+  const methods = Object.getOwnPropertyNames(PSP.prototype).filter((name) => ![...tolerant, 'list'].includes(name));
   const isRefused = (call, why) => assert.rejects(async () => call(), { code: 'invalid_argument' }, inspect(why));
   for (const wrong of [[{ etag: '"1.1"' }], [only.url], [new URL(only.url)], [Promise.resolve({})], [{}, {}]]) {
     for (const name of methods) await isRefused(() => psp[name]('shop', ...(before[name] ?? []), ...wrong), name);
     await isRefused(() => psp.list(...wrong), wrong);
-    assert.throws(() => new PSP(...wrong), /`new PSP`/);
   }
-  for (const wrong of [{ tags: 'a' }, { expires: 60 }, { expires: new Date(0) }, { expires: '2999-01-01T00:00' },
-    { createOnly: 'false' }, { ifMatch: null }, { format: 'json' }, { origins: only.url }]) {
-    await isRefused(() => psp.save('shop', STATE, wrong), wrong);
-  }
-  await isRefused(() => new PSP({ ...settings, onWarning: false }));
+  await isRefused(() => psp.update('shop', { tags: 'a' }));
   assert.deepEqual(only.requests, []);
+});
+
+test('the methods of 0.9.0 take what they took then, and warn once of what they ignore', async (t) => {
+  const only = await node(t, { ...FOUND, body: { ...STATE, id: 'id', status: 'deleted' } });
+  const warnings = [];
+  const psp = client([only], { password: KEY, api_key: KEY, onWarning: (warning) => warnings.push(warning) });
+  const options = { createOnly: 1, playwrightVersion: 1.65, tags: 'a', sites: null };
+  await psp.save('shop', STATE, options);
+  await psp.load('shop', options);
+  await psp.get('shop', Object.create({ format: 'Selenium', url: new URL('https://shop.example') }));
+  for (const method of [psp.load, psp.delete]) await Promise.all(['a', 'b'].map(method, psp));
+  await assert.rejects(psp.restore('shop', {}, options), /no browser/);
+  const [save, load, get] = only.requests;
+  assert.deepEqual([save.headers['if-none-match'], only.requests.length], ['*', 7]);
+  assert.match(`${load.url} ${get.url}`, /version=1.65 .*selenium&url=https/);
+  for (const part of [/PSP.*"password"/, /save.*"playwrightVersion"/, /`tags`/, /"createOnly"/, /delete/, /restore/]) {
+    assert.equal(warnings.filter((warning) => part.test(warning)).length, 1, `${part} in ${warnings}`);
+  }
+  assert.ok(!warnings.join().includes(KEY));
+});
+
+test('the methods of 0.9.0 refuse a mistake that would turn a protection off', async (t) => {
+  const only = await node(t, CREATED);
+  const [psp, etag, refusal] = [client([only]), ETAG.ETag, { code: 'invalid_argument' }];
+  for (const wrong of [{ etag }, { 'If-Match': '1.3' }, { ifMacth: '1.3' }, { version: etag }, etag, { ifMatch: null },
+    { create_only: true }, { ifNoneMatch: '*' }, { site: 'a.example' }, { sites: 'a.example' }, Promise.resolve({}),
+    { expires: 60 }, { expires: new Date(0) }, { expires: '2999-01-01T00:00' }, { format: 'json' }]) {
+    await assert.rejects(psp.save('shop', STATE, wrong), refusal, inspect(wrong));
+  }
+  await assert.rejects(psp.save('shop', STATE, {}, { ifMatch: etag }), refusal);
+  for (const wrong of [{ ifMatch: etag }, etag, { sites: ['a.example'] }]) {
+    await assert.rejects(psp.delete('shop', wrong), refusal, inspect(wrong));
+  }
+  for (const wrong of [{ api_key: KEY }, { endpoints: [only.url] }, only.url]) {
+    assert.throws(() => new PSP(wrong), /`new PSP`/);
+  }
+  assert.deepEqual(only.requests, []);
+});
+
+test("a save of Puppeteer's Firefox says to pass its cookies", async (t) => {
+  const firefox = await node(t, { status: 400 });
+  const browser = { wsEndpoint: () => `${firefox.url.replace('http', 'ws')}/session` };
+  await assert.rejects(client([firefox]).save('shop', browser), /Firefox.*browser\.cookies\(\)/);
 });
 
 test('a list has all pages, also after an empty one', async (t) => {

@@ -27,3 +27,9 @@ await psp.lock('shop', { waitSeconds: tabs }, () => psp.save('shop', puppeteer, 
 await playwright.newContext({ storageState: await psp.refresh('shop', (state) => state) });
 // @ts-expect-error Only Playwright's browser can be shared.
 await psp.use('shop', puppeteer, () => undefined);
+
+await Promise.all(['shop'].map(psp.delete, psp));
+(await psp.load('shop', { format: 'selenium' })).map(({ domain }) => domain.length);
+(await psp.get('shop', { format: 'selenium' })).state.map(({ domain }) => domain.length);
+// @ts-expect-error With `url`, a host-only cookie has no domain.
+(await psp.load('shop', { format: 'selenium', url: 'https://shop.example' })).map(({ domain }) => domain.length);

@@ -2,7 +2,7 @@
 
 import { invalid } from './errors.js';
 
-const KINDS = {
+export const KINDS = {
   'a string': (value: unknown) => typeof value === 'string',
   'a number': (value: unknown) => typeof value === 'number',
   'true or false': (value: unknown) => typeof value === 'boolean',
@@ -17,8 +17,8 @@ const LOAD = { format: FORMATS, url: 'a string', playwrightVersion: 'a string' }
 const UPDATE = { tags: 'a list of strings', expires: 'a Date or a string', ifMatch: 'a string' } as const;
 
 /** For each option, its kind or its values. */
-type Rules = Record<string, keyof typeof KINDS | string[]>;
-const OPTIONS = {
+export type Rules = Record<string, keyof typeof KINDS | string[]>;
+export const OPTIONS = {
   'new PSP': {
     endpoint: 'a string or a list of strings', apiKey: 'a string', timeoutMs: 'a number', attempts: 'a number',
     onWarning: 'a function', cacheBytes: 'a number',
@@ -39,11 +39,10 @@ const OPTIONS = {
   report: { site: 'a string', status: ['ok', 'needs_login'], version: 'a string' },
 } satisfies Record<string, Rules>;
 /** The options for which null stands for the default. */
-const NULLABLE =
-  [...Object.keys(OPTIONS['new PSP']), 'format', 'origins', 'playwrightVersion', 'createOnly', 'version'];
+const NULLABLE = ['version'];
 
 /** Errors show this in place of a value, which may be a secret. */
-function typeOf(value: unknown): string {
+export function typeOf(value: unknown): string {
   return Object.prototype.toString.call(value).slice('[object '.length, -1);
 }
 

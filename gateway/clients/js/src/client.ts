@@ -18,11 +18,14 @@ import type {
 } from './sharing/types.js';
 import { fileIn } from './source-files.js';
 import { encode, formatOf, isDetectable } from './sources.js';
+import { tolerateOptions, tolerateSurplus } from './tolerance.js';
 import { Transport } from './transport.js';
 import type {
-  Browser, CookieJar, Format, Formats, LoadOptions, Loaded, Options, SaveOptions, Saved, StorageState,
+  Browser, CookieJar, Format, Formats, LoadOptions, Loaded, Options, SaveOptions, Saved, SeleniumCookie, StorageState,
 } from './types.js';
 import { watch } from './watch.js';
+
+const MAX_REMEMBERED_WARNINGS = 100;
 
 /** A client of one cluster. It holds no connection that has to be closed. */
 export class PSP {
@@ -31,11 +34,12 @@ export class PSP {
   readonly #sharing: Sharing;
   readonly #onWarning: (warning: string) => void;
   readonly #browsers: RunningBrowsers;
+  readonly #warned = new Set<string>();
 
   constructor(options: Options = {}, ...more: never[]) {
-    checkOptionsOf('new PSP', options, more);
-    this.#transport = new Transport(options);
-    this.#onWarning = options.onWarning ?? ((warning) => { process.emitWarning(warning, 'PSPWarning'); });
+    const { taken, warnings } = tolerateOptions('new PSP', options, more);
+    this.#transport = new Transport(taken);
+    this.#onWarning = taken.onWarning ?? ((warning) => { process.emitWarning(warning, 'PSPWarning'); });
     const warn = this.#warn.bind(this);
     this.#connection = { transport: this.#transport, playwrightVersion, warn };
     this.#sharing = new Sharing(this.#connection);
@@ -45,6 +49,7 @@ export class PSP {
       warn,
     });
     this.#transport.lockTokenFor = (name) => this.#sharing.tokenFor(name);
+    this.#warnOnce(warnings);
   }
 
   /**
@@ -90,7 +95,7 @@ export class PSP {
    */
   async save(name: string, source: Browser, options: SaveOptions = {}, ...more: never[]): Promise<Saved> {
     checkName(name);
-    checkOptionsOf('save', options, more);
+    options = this.#optionsOf('save', options, more);
     const patch = catalog.patchOf(options);
     const file = await fileIn(source, options.url);
     const data = file?.body ?? source;
@@ -120,25 +125,21 @@ export class PSP {
     return { etag, warnings: this.#warn(name, warnings) };
   }
 
+  /** Returns all cookies of a login for Selenium, each with its `domain`. */
+  load(name: string, options: { format: 'selenium'; url?: undefined }): Promise<SeleniumCookie[]>;
   /** Returns a login, by default as Playwright's `storageState`. Throws `SessionNotFoundError` if there is none. */
-  async load<F extends Format = 'playwright'>(
-    name: string,
-    options: LoadOptions<F> = {},
-    ...more: never[]
-  ): Promise<Formats[NoInfer<F>]> {
-    checkOptionsOf('load', options, more);
-    return (await this.get(name, options)).state;
+  load<F extends Format = 'playwright'>(name: string, options?: LoadOptions<F>): Promise<Formats[NoInfer<F>]>;
+  async load(name: string, options: LoadOptions = {}, ...more: unknown[]): Promise<unknown> {
+    return (await this.get(name, this.#optionsOf('load', options, more))).state;
   }
 
+  /** As `load` for Selenium, with the `etag` for a conditional save. */
+  get(name: string, options: { format: 'selenium'; url?: undefined }): Promise<Loaded<SeleniumCookie[]>>;
   /** As `load`, with the `etag` for a conditional save. */
-  async get<F extends Format = 'playwright'>(
-    name: string,
-    options: LoadOptions<F> = {},
-    ...more: never[]
-  ): Promise<Loaded<Formats[F]>> {
+  get<F extends Format = 'playwright'>(name: string, options?: LoadOptions<F>): Promise<Loaded<Formats[F]>>;
+  async get(name: string, options: LoadOptions = {}, ...more: unknown[]): Promise<Loaded<unknown>> {
     checkName(name);
-    checkOptionsOf('get', options, more);
-    const loaded = await get(this.#transport, name, options);
+    const loaded = await get(this.#transport, name, this.#optionsOf('get', options, more));
     this.#warn(name, loaded.warnings);
     return loaded;
   }
@@ -146,7 +147,7 @@ export class PSP {
   /** Puts a login into a running browser. Open pages see it after a reload. Other sites stay logged in. */
   async restore(name: string, browser: Browser, ...more: never[]): Promise<Loaded> {
     checkName(name);
-    checkEnd('restore', more);
+    this.#warnOnce(tolerateSurplus('restore', more));
     return this.#browsers.restore(name, browser);
   }
 
@@ -188,9 +189,10 @@ export class PSP {
   }
 
   /** Deletes a login. Throws `SessionNotFoundError` if there is none. */
-  async delete(name: string, ...more: never[]): Promise<void> {
+  delete(name: string): Promise<void>;
+  async delete(name: string, ...more: unknown[]): Promise<void> {
     checkName(name);
-    checkEnd('delete', more);
+    this.#warnOnce(tolerateSurplus('delete', more));
     const answer = await this.#transport.send({ method: 'DELETE', name })
       .finally(() => { this.#transport.cache.forget(name); });
     if (members(answer.text).status !== 'deleted') throw unexpected(answer.node, answer.status);
@@ -244,6 +246,20 @@ export class PSP {
     const etag = etagOf(answer);
     await this.#sharing.noteSave(name);
     return { id, version, etag, restored, withoutGood, truncated, warnings: this.#warn(name, strings(warnings)) };
+  }
+
+  #optionsOf<T>(method: 'save' | 'load' | 'get', options: T, more: unknown[]): T {
+    const { taken, warnings } = tolerateOptions(method, options, more);
+    this.#warnOnce(warnings);
+    return taken;
+  }
+
+  /** A call in a loop would repeat its warning about an argument. */
+  #warnOnce(warnings: string[]): void {
+    for (const warning of warnings.filter((it) => !this.#warned.has(it))) {
+      this.#onWarning(warning);
+      if (this.#warned.size < MAX_REMEMBERED_WARNINGS) this.#warned.add(warning);
+    }
   }
 
   #warn(name: string, warnings: string[]): string[] {

@@ -47,7 +47,7 @@ export type Browser = object | string;
 export interface Formats {
   playwright: StorageState;
   puppeteer: Cookie[];
-  /** A host-only cookie for the open page has `host` in place of `domain`. */
+  /** With `url`, a host-only cookie for that page has `host` in place of `domain`. */
   selenium: (Omit<Cookie, 'expires' | 'domain'> & { expiry?: number; domain?: string; host?: string })[];
   cdp: { cookies: Cookie[] };
   psp: Record<string, unknown>;
@@ -57,6 +57,9 @@ export interface Formats {
 
 /** The name of a form in which the server takes and gives out a login. */
 export type Format = keyof Formats;
+
+/** A cookie in the format `selenium`, as it is loaded without `url`. */
+export type SeleniumCookie = Formats['selenium'][number] & { domain: string };
 
 /** The settings of a client. */
 export interface Options {
