@@ -26,6 +26,8 @@ export function checked({ name, url, sites = [] }: Wanted): Required<Wanted> {
 /** The command for sh, zsh, fish and PowerShell that carries out a checked request. */
 export function commandFor({ name, url, sites }: Required<Wanted>): string {
   const words = ['--sites', `'${sites.join()}'`, ...(name.startsWith('-') ? ["'--'"] : []), `'${name}'`, `'${url}'`];
+  const command = `npx --no psp-edge login ${words.join(' ')}`;
   // cmd.exe does not know single quotes. It refuses a line that begins with PowerShell's call operator.
-  return `${process.platform === 'win32' ? '& ' : ''}npx --no psp-edge login ${words.join(' ')}`;
+  // Without the braces, the npx.ps1 of npm 10.9.3 would take the operator for its own name, and run `npx px`.
+  return process.platform === 'win32' ? `& { ${command} }` : command;
 }
