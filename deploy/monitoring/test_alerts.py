@@ -1,6 +1,7 @@
 """Runs the alerts through `promtool test rules`, and follows their links."""
 
 import json
+import os
 import re
 import subprocess
 from pathlib import Path
@@ -145,7 +146,7 @@ def test_each_alert_links_to_the_section_that_the_table_of_symptoms_names() -> N
         link = rule["annotations"]["runbook"]
         page, anchor = link.split("#")
         assert anchor in sections(ROOT / page), link
-        target = link.removeprefix("docs/").removeprefix("operations.md")
+        target = os.path.relpath(link, "docs/operate").removeprefix("runbooks.md")
         assert any(f"`{rule['alert']}`" in row and f"({target})" in row for row in rows), rule["alert"]
 
 
