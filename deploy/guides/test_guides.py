@@ -1,0 +1,105 @@
+"""Follows the guides of docs/operate, each from the cluster that the deployment guide leaves."""
+
+import json
+import os
+import re
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from reader import Reader
+
+EU = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
+US = ["10.0.1.1", "10.0.1.2", "10.0.1.3"]
+# One node is enough for a third region, and spares a small machine.
+AP = ["10.0.2.1"]
+LOAD = "pspd session load shop --format cookie-header --url https://shop.example/"
+WAIT_FOR_LOGIN = f"until {LOAD}; do sleep 1; done"
+# What the deployment guide saves.
+COOKIE = "sid=1"
+
+
+@pytest.fixture
+def reader(tmp_path: Path) -> Iterator[Reader]:
+    with closing(Reader(tmp_path, Path(os.environ["PSPD"]))) as reader:
+        reader.provision(EU)
+        assert COOKIE in reader.follow("deploy", "Before", "1.", "2.", "3.", "4.", "5.", "6.", on=EU)
+        yield reader
+
+
+def test_back_up_restore_and_erase(reader: Reader) -> None:
+    reader.follow("back-up", "1.", "2.", "3.", "Prune", on=EU)
+    reader.run('until [ "$(pspd backup ls --from s3://my-bucket/psp | wc -l)" -ge 2 ]; do sleep 1; done')
+
+    reader.run("echo sid=bad | pspd session save shop - --url https://shop.example/")
+    reader.follow("restore", "Restore one")
+    assert COOKIE in reader.run(LOAD)
+
+    # Only the bucket, the safe and the tenant's key survive.
+    reader.destroy(EU)
+    reader.run("cd; rm -r psp-cluster; unset PSP_ADMIN PSP_ENDPOINT PSP_OPERATOR_KEY_FILE; umask 022")
+    reader.provision(EU)
+    reader.follow("restore", "Find", "1.")
+    reader.follow("deploy", "2.", "3.", "4.", "5.", on=EU)
+    assert COOKIE in reader.follow("restore", "3.", "4.", "5.")
+
+    reader.follow("erase", "Erase a login", "Remove it")
+    assert json.loads(reader.follow("erase", "Check"))["status"] == "complete"
+    reader.follow("erase", "Erase a tenant", "Remove it")
+    assert json.loads(reader.run("pspd backup verify --from s3://my-bucket/psp -o json 2>/dev/null"))["erased"] == 1
+
+
+def test_add_regions_and_lose_one(reader: Reader) -> None:
+    steps = ("Add a region", "1.", "2.", "3.", "4.", "5.")
+    reader.provision(US + AP)
+    printed = reader.follow("regions", *steps, "Replicate", on=US)
+    assert COOKIE in printed and re.search(r"1 +us +well +3", printed)
+    third = {r"\bus\b": "ap", r"10\.0\.1\.": "10.0.2.", "region=1": "region=2"}
+    third |= {"add ap": "add ap --nodes 1", "in 1 2 3": "in 1"}
+    assert COOKIE in reader.follow("regions", *steps, on=AP, changes=third)
+    reader.run(f"pspd node join-token --admin http://{AP[0]}:7400")
+    reader.follow("regions", "With three", "Keep a tenant", "Evacuate")
+
+    reader.run("echo sid=us | pspd session save far - --url https://shop.example/ --endpoint http://10.0.1.1:7300")
+    reader.destroy(US)
+    reader.follow("regions", "Loss of a region")
+    assert "sid=us" in reader.run(WAIT_FOR_LOGIN.replace("load shop", "load far"))
+    reader.follow("regions", "A region that is permanently gone")
+
+
+def test_grow_and_shrink(reader: Reader) -> None:
+    node, edge = ["10.0.0.4"], ["10.0.9.1"]
+    reader.provision(node + edge)
+    assert "region eu has 6 shards" in reader.follow("scale", "Add a node", "Shards", "Scale automatically", on=node)
+    reader.follow("runbooks", "Remove a node", "Drain", "Compaction", "Damaged data", "Number of replicas", "Restart")
+    assert COOKIE in reader.follow("edges", "1.", "2.", "3.", on=edge)
+
+
+def test_rotate_every_secret(reader: Reader) -> None:
+    def fingerprints() -> set[str]:
+        return {word for word in reader.run("pspd cluster credentials").split() if len(word) == 8} - {"OPERATOR"}
+
+    before = fingerprints()
+    reader.follow("deploy", "Certificates between nodes")
+    reader.follow("master-keys", "Replace")
+    reader.follow("rotate-secrets", "Before", "The operator key", "The cluster secret", "The certificate authority")
+    assert before and before.isdisjoint(fingerprints())
+    assert COOKIE in reader.run(LOAD)
+
+
+def test_manage_tenants(reader: Reader) -> None:
+    reader.follow("tenants", "")
+    assert json.loads(reader.run("pspd tenant show --key-file research-key"))["plan"] == "team"
+    reader.follow("single-sign-on", "3.", "Remove a person")
+
+
+def test_recover_from_one_survivor(reader: Reader) -> None:
+    reader.follow("back-up", "1.")
+    reader.destroy(EU[1:])
+    reader.follow("recovery", "2.", "3.", on=EU[:1])
+    assert COOKIE in reader.run(WAIT_FOR_LOGIN)
+    reader.provision(["10.0.0.4"])
+    reader.follow("scale", "Add a node", on=["10.0.0.4"])
+    reader.follow("recovery", "5.")
