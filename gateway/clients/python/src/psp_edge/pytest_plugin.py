@@ -1,8 +1,10 @@
-"""pytest with a shared login: a test with `@pytest.mark.login("shop")` runs inside `PSP.use`.
+"""pytest with a shared login: a test with `@pytest.mark.psp_login("shop")` runs inside `PSP.use`.
 
 `context` and `page` of pytest-playwright get the login. Other tests need neither Playwright nor a cluster.
+The marker `login` does the same, unless the project registers a marker of that name itself.
 """
 
+import re
 from collections.abc import Generator, Iterator
 from contextlib import suppress
 from typing import Any
@@ -16,14 +18,26 @@ from ._errors import PSPError
 from ._identity import context_options, identity_of
 from ._sharing.playwright.driver import Lent
 
+_MARKER_HELP = "(name, **options): gives `context` and `page` a login of PSP Edge"
+
 
 class _NotPassedError(Exception):
     """Tells `use` that the work has failed. pytest has the test's own error."""
 
 
 def pytest_configure(config: Any) -> None:
-    """Declares the marker."""
-    config.addinivalue_line("markers", "login(name, **options): gives `context` and `page` a login of PSP Edge")
+    """Declares the markers."""
+    for name in ("psp_login", "login"):
+        config.addinivalue_line("markers", name + _MARKER_HELP)
+
+
+def _is_ours(marker: Any, config: Any) -> bool:
+    """Decides at the time of a test: a conftest.py may register its markers as late as the collection."""
+    if marker.name != "login":
+        return bool(marker.name == "psp_login")
+    lines = [line for line in config.getini("markers") if re.match(r"\s*login\s*([(:]|$)", line)]
+    # A project may also select its tests with a bare marker that it has not registered.
+    return all(line.endswith(_MARKER_HELP) for line in lines) and bool(marker.args or "name" in marker.kwargs)
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -52,15 +66,16 @@ def _add_identity(request: Any, name: str, own: dict[str, Any]) -> None:
 
 @pytest.fixture(autouse=True)
 def _psp_login(request: Any) -> Iterator[None]:
-    # A project may have a bare marker of this name, to select its tests.
-    marker = next((it for it in request.node.iter_markers("login") if it.args or "name" in it.kwargs), None)
+    marker = next((it for it in request.node.iter_markers() if _is_ours(it, request.config)), None)
     if marker is None or not {"context", "browser_context_args"} <= set(request.fixturenames):
         yield
         return
     options = dict(marker.kwargs)
     names = [*marker.args, *([options.pop("name")] if "name" in options else [])]
     if len(names) != 1:
-        raise PSPError(f"The marker `login` has {len(names)} names: pass one, and the options of `use` as keywords.")
+        raise PSPError(
+            f"The marker `{marker.name}` has {len(names)} names: pass one, and the options of `use` as keywords."
+        )
     context = _context_options(request)
     if options.get("url") and context.get("base_url"):
         options["url"] = urljoin(context["base_url"], options["url"])
