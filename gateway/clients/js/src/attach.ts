@@ -16,6 +16,11 @@ export interface Target {
 
 const DATA_ADVICE =
   '`save` also takes data that is not empty: a list of cookies, a plain object, or the text or bytes of a file.';
+/** The path of an endpoint of WebDriver BiDi. */
+const BIDI_PATH = /^\/session(\/[\w-]+)?$/;
+const BIDI_ADVICE = 'It seems to be Firefox, and only Chromium can be attached. Pass its cookies instead: ' +
+  '`psp.save(name, await browser.cookies())` saves them. To restore them, call ' +
+  "`browser.setCookie(...await psp.load(name, { format: 'puppeteer' }))`.";
 
 /** The parts by which the tools' objects are told apart. */
 interface Known {
@@ -77,11 +82,11 @@ async function connect(address: string | undefined, timeoutMs: number): Promise<
   } catch (failure) {
     // Playwright's message is left out: it repeats the address, which may hold a token.
     const why = /\bE[A-Z]{6,}\b|Timeout/.exec(String(failure))?.[0] ?? 'refused';
-    throw new PSPError(
-      `Cannot attach to the browser at ${new URL(address).host} (${why}). ` +
-        'Check that it runs, that this is its debugging port, and that no page shows a dialog.',
-      { code: 'browser_failed' },
-    );
+    const { host, pathname } = new URL(address);
+    const advice = why === 'refused' && BIDI_PATH.test(pathname)
+      ? BIDI_ADVICE
+      : 'Check that it runs, that this is its debugging port, and that no page shows a dialog.';
+    throw new PSPError(`Cannot attach to the browser at ${host} (${why}). ${advice}`, { code: 'browser_failed' });
   }
   const context = attached.contexts()[0] as BrowserContext;
   // Without a listener, Playwright would dismiss the dialogs of the other tool's pages.

@@ -366,3 +366,9 @@ def test_a_single_attempt_follows_no_leader(client: MakeClient, node: MakeNode) 
     for _ in range(2):
         psp.save("shop", STATE)
     assert leader.requests == []
+
+
+def test_a_save_of_firefox_says_to_pass_its_cookies(node: MakeNode, client: MakeClient) -> None:
+    cluster, firefox = node(Reply(404, {"code": "session_not_found", "error": "No"})), node(Reply(400, ""))
+    with pytest.raises(PSPError, match=r"Firefox.*cookies"):
+        client(cluster).save("shop", firefox.url.replace("http", "ws") + "/session")

@@ -16,6 +16,8 @@ T = TypeVar("T")
 Step = Callable[[Target], Coroutine[Any, Any, T]]
 """Work on a context."""
 _DATA_ADVICE = "`save` also takes data that is not empty: a list of cookies, a dict, or the text or bytes of a file."
+_BIDI_ADDRESS = re.compile(r"wss?://[^/]+/session(/[\w-]+)?")
+"""An endpoint of WebDriver BiDi."""
 
 
 def playwright_version() -> str | None:
@@ -77,6 +79,8 @@ def check_browser(browser: object) -> None:
 def browser_failed(failure: Exception) -> PSPError:
     why = " ".join(str(failure).split("\nCall log")[0].splitlines()[:2]) or "not done in time"
     advice = "Check that the browser is open, and close pages that show a dialog or keep a database busy."
+    if isinstance(failure, TypeError) and "indexed_db" in why:
+        advice = "Reading a browser's storage needs Playwright 1.51 or later: run `pip install -U playwright`."
     return PSPError(f"A step in the browser failed: {why}. {advice}", code="browser_failed")
 
 
@@ -105,9 +109,11 @@ async def _attached(address: str, step: Step[T], timeout: float) -> T:
             # Playwright's message is left out: it repeats the address, which may hold a token.
             why = re.search(r"\bE[A-Z]{6,}\b|Timeout", str(failure))
             host = re.split(r"[/?#]", address)[2].rpartition("@")[2]
+            advice = "Check that it runs, that this is its debugging port, and that no page shows a dialog."
+            if not why and _BIDI_ADDRESS.fullmatch(address):
+                advice = "It seems to be Firefox, and only Chromium can be attached. Save and load its cookies instead."
             raise PSPError(
-                f"Cannot attach to the browser at {host} ({why[0] if why else 'refused'}). "
-                "Check that it runs, that this is its debugging port, and that no page shows a dialog.",
+                f"Cannot attach to the browser at {host} ({why[0] if why else 'refused'}). {advice}",
                 code="browser_failed",
             ) from None
         try:
