@@ -16,8 +16,8 @@ import pages
 
 # Not the end of a URL or of another folder's path, except that of the installed manual.
 NAMED_PATH = re.compile(r"(?:(?<![\w/.-])|(?<=\.\./)|(?<=doc/pspd/))docs/[\w/.-]+\.(?:md|png|svg)\b(?:#[\w-]+)?")
-# Recordings of releases never change, and this check's tests need broken links.
-UNCHECKED = ("node/tests/released/", "deploy/site/test_")
+# Recordings of releases never change, and these tests make up pages of their own.
+UNCHECKED = ("node/tests/released/", "deploy/site/test_", ".ci/test-scripts")
 
 
 @cache

@@ -33,7 +33,7 @@ const fenced = (language, code) => `\`\`\`${language}\n${code.trim()}\n\`\`\``;
 const oneLine = (text) => text.replace(/\s+/g, ' ');
 /** @type {(node: ts.Node) => string} */
 const commentOf = (node) => ts.getJSDocCommentsAndTags(node)
-  .map((doc) => doc.getText().replace(/^\/\*\*|\*\/$|^ *\* ?/gm, '').trim()).join('\n');
+  .map((doc) => doc.getText().slice('/**'.length, -'*/'.length).replace(/^ *\* ?/gm, '').trim()).join('\n');
 /** @type {(node: ts.Declaration) => string} */
 const nameOf = (node) => ts.getNameOfDeclaration(node)?.getText() ?? '';
 /** @type {(node: ts.Declaration) => boolean} */
