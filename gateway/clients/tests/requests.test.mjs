@@ -353,7 +353,7 @@ test('a single attempt follows no leader', async (t) => {
   assert.deepEqual(leader.requests, []);
 });
 
-test('each method that is newer than 0.9.0 refuses an unknown option, a wrong type and a surplus argument', async (t) => {
+test('each method newer than 0.9.0 refuses an unknown option, a wrong type and a surplus argument', async (t) => {
   const only = await node(t, CREATED);
   const psp = client([only]);
   const browser = { newContext: assert.fail };

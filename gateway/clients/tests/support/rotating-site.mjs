@@ -49,8 +49,9 @@ async function api() {
 }
 async function order(item) {
   const body = JSON.stringify({ query: 'mutation ($item: Int) { order(item: $item) { item } }', variables: { item } });
-  const send = () => fetch('/graphql', { method: 'POST', body, headers: { Authorization: 'Bearer ' + tokens().access } })
-    .then((response) => response.json());
+  const send = () =>
+    fetch('/graphql', { method: 'POST', body, headers: { Authorization: 'Bearer ' + tokens().access } })
+      .then((response) => response.json());
   const result = await send();
   if (!result.errors) return result;
   const query = 'mutation ($token: String) { refreshToken(token: $token) { access refresh } }';

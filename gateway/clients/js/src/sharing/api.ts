@@ -1,4 +1,4 @@
-// The routes of docs/reference/sharing-api.md for a session. Each write has an idempotency key, so it is safe to repeat.
+// The routes of docs/reference/sharing-api.md for a session. Each write has an idempotency key, so retries are safe.
 
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
