@@ -34,7 +34,7 @@ export function snippetsOf(path) {
 }
 
 /** Runs a block as it stands, with the test's site in the place of shop.example, and checks what it must show. */
-export async function runSnippet({ shows, language, code }, { site, cwd, env }) {
+export async function runSnippet({ shows, language, code }, { site, cwd, env, mayWarn = false }) {
   const { file, command } = LANGUAGES[language];
   // An agent of browser-use needs a model, so a script opens the address in its task.
   const scripted = code.replace(/Agent\(task=".*?(https:[^ "]+).*\.run\(\)/, 'browser.navigate_to("$1")');
@@ -44,5 +44,5 @@ export async function runSnippet({ shows, language, code }, { site, cwd, env }) 
   if (shows === 'saves') await new PSP({ endpoint: env.PSP_ENDPOINT, apiKey: env.PSP_API_KEY }).load('shop');
   if (shows === 'restores') assert.deepEqual(site.visits.at(-1), PARTS, output);
   if (shows === 'cookies') assert.deepEqual(site.visits.at(-1), ['cookies'], output);
-  assert.doesNotMatch(output, /PSPWarning/);
+  if (!mayWarn) assert.doesNotMatch(output, /PSPWarning/);
 }

@@ -1,0 +1,91 @@
+// The examples of earlier releases run against today's server: with today's packages, and with those of their release.
+// Pages and packages come from the repository's history.
+
+import assert from 'node:assert/strict';
+import { mkdir, mkdtemp, readFile, readdir, rm, symlink, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { describe, test } from 'node:test';
+import { PSP } from '../../js/dist/index.js';
+import { startCluster } from '../support/cluster.mjs';
+import { CLIENTS, run } from '../support/programs.mjs';
+import { startSite } from '../support/site.mjs';
+import { runSnippet, snippetsOf } from '../support/snippets.mjs';
+
+/** `prints` is the output of the script in the release's README. */
+const RELEASES = [
+  { version: '0.9.0', commit: 'b446105c', prints: 'logged in again' },
+  { version: '0.10.0', commit: '3ace29de', prints: "[ 'logged in', 'logged in', 'logged in' ]" },
+];
+const TOOLS = ['playwright', 'playwright-core', 'puppeteer-core', 'selenium-webdriver', '@browserbasehq'];
+/** The examples of each page that has run, with their packages. Most pages are the same in several releases. */
+const covered = new Set();
+
+/** Unpacks a release into `tree`, and builds its npm package. */
+async function unpack(commit, tree) {
+  const paths = ['README.md', 'docs/tools', 'gateway/clients/js', 'gateway/clients/python'];
+  await run(['git', 'archive', '--output', join(tree, 'tree.tar'), commit, ...paths], { cwd: join(CLIENTS, '../..') })
+    .catch(({ message }) => assert.fail(`${message}In a shallow clone, run \`git fetch --unshallow\` first.`));
+  await run(['tar', '-xf', 'tree.tar'], { cwd: tree });
+  const cwd = join(tree, 'gateway/clients/js');
+  await run(['npm', 'ci', '--ignore-scripts'], { cwd });
+  await run(['node_modules/.bin/tsc', '--noCheck'], { cwd });
+}
+
+/** Makes a project with the tools, the npm package in `clients`, and an extension's export of the site's cookies. */
+async function makeProject(tree, clients, site) {
+  const cwd = await mkdtemp(join(tree, 'project-'));
+  await mkdir(join(cwd, 'node_modules'));
+  await symlink(join(clients, 'js'), join(cwd, 'node_modules/psp-edge'));
+  for (const tool of TOOLS) await symlink(join(CLIENTS, 'tests/node_modules', tool), join(cwd, 'node_modules', tool));
+  const common = { domain: '127.0.0.1', hostOnly: true, path: '/', session: true, storeId: '0' };
+  const cookies = [{ ...common, name: 'login', value: site.secret }, { ...common, name: 'theme', value: 'dark' }];
+  await writeFile(join(cwd, 'cookies.json'), JSON.stringify(cookies));
+  return cwd;
+}
+
+async function runPage(snippets, settings) {
+  const psp = new PSP({ endpoint: settings.env.PSP_ENDPOINT, apiKey: settings.env.PSP_API_KEY });
+  for (const [index, snippet] of snippets.entries()) {
+    // A block must not pass on what an earlier page or save has left.
+    if (index === 0 || snippet.shows === 'saves') {
+      await psp.delete('shop').catch(({ code }) => assert.equal(code, 'session_not_found'));
+    }
+    await runSnippet(snippet, { ...settings, mayWarn: true });
+  }
+}
+
+// FIRST_PORT gives all clusters the same ports.
+describe('the examples', { concurrency: process.env.FIRST_PORT ? 1 : 2 }, () => {
+  for (const { version, commit, prints } of RELEASES) {
+    test(`of ${version}`, async (t) => {
+      const tree = await mkdtemp(join(tmpdir(), 'clients-released-'));
+      t.after(() => rm(tree, { recursive: true, force: true }));
+      await unpack(commit, tree);
+      const cluster = await startCluster(1);
+      t.after(cluster.stop);
+      const site = await startSite();
+      t.after(site.stop);
+      const pages = (await readdir(join(tree, 'docs/tools'))).map((name) => `docs/tools/${name}`);
+      pages.push('gateway/clients/js/README.md', 'gateway/clients/python/README.md');
+
+      for (const [whose, clients] of [["today's", CLIENTS], ['its own', join(tree, 'gateway/clients')]]) {
+        const cwd = await makeProject(tree, clients, site);
+        const env = { ...cluster.env, PYTHONPATH: join(clients, 'python/src') };
+        await t.test(`README.md with ${whose} packages`, async () => {
+          const [, script] = (await readFile(join(tree, 'README.md'), 'utf8')).match(/^```js\n(.*?)^```$/ms);
+          await writeFile(join(cwd, 'login.mjs'), script);
+          const output = await run(['node', 'login.mjs'], { cwd, env });
+          assert.ok(output.includes(prints), output);
+        });
+        for (const page of pages) {
+          const snippets = snippetsOf(join(tree, page)).filter(({ shows }) => shows !== 'installs');
+          const key = JSON.stringify([clients, snippets.map(({ code }) => code)]);
+          if (snippets.length === 0 || covered.has(key)) continue;
+          covered.add(key);
+          await t.test(`${page} with ${whose} packages`, () => runPage(snippets, { site, cwd, env }));
+        }
+      }
+    });
+  }
+});
