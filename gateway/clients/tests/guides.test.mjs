@@ -1,0 +1,290 @@
+// The examples of the quickstart and of docs/guides run as written, and print what their pages show.
+// RARE=1 adds the slower guides, the installations and the login windows. mcp.test.mjs runs the MCP configuration.
+
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { readFileSync, readdirSync } from 'node:fs';
+import { cp, mkdtemp, rm } from 'node:fs/promises';
+import { createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { until } from '../../../chaos-tests/browser/cluster.mjs';
+import { PSP } from '../js/dist/index.js';
+import { DOCS, Reader } from './guides/reader.mjs';
+import { startShop } from './guides/shop.mjs';
+import { startDisplay } from './program/person.mjs';
+import { startCluster } from './support/cluster.mjs';
+import { CLIENTS, run as runProgram } from './support/programs.mjs';
+
+const RARE = { skip: !process.env.RARE && 'part of `make full`' };
+const SITE = '127.0.0.1';
+const COOKIES = [{ name: 'sid', value: 'secret', domain: SITE, path: '/', httpOnly: true }];
+const skip = () => {};
+const followed = new Set();
+let cluster, display;
+let tenants = 0;
+
+before(async () => {
+  cluster = await startCluster(1, { args: ['--set', 'webhooks.allow=["127.0.0.1"]'] });
+  if (process.env.RARE) display = await startDisplay();
+});
+
+after(async () => {
+  display?.stop();
+  await cluster?.stop();
+});
+
+const operate = (words) => runProgram([process.env.PSPD, ...words.split(' '), '--data', cluster.folder], { cwd: '/' });
+const clientOf = (apiKey) => new PSP({ endpoint: cluster.env.PSP_ENDPOINT, apiKey, onWarning: skip });
+
+async function freePort() {
+  const server = createServer();
+  await once(server.listen(0, SITE), 'listening');
+  const { port } = server.address();
+  await once(server.close(), 'close');
+  return port;
+}
+
+/** Tests a page with a new tenant and shop. `languages` has the options of each language's test. */
+function guide(page, languages, follow) {
+  followed.add(page);
+  for (const [language, options] of Object.entries(languages)) {
+    test(`${page} in ${language}`, options, async (t) => {
+      const home = await mkdtemp(join(tmpdir(), 'clients-guides-'));
+      t.after(() => rm(home, { recursive: true, force: true }));
+      const shop = await startShop();
+      t.after(shop.stop);
+      const tenant = `reader-${++tenants}`;
+      await operate(`tenant make ${tenant} --plan payg`);
+      const keyFor = async (name) => JSON.parse(await operate(`key make ${tenant} --name ${name} --role owner`)).key;
+      const env = { ...cluster.env, PSP_API_KEY: await keyFor('ci'), SHOP_PASSWORD: 'sesame' };
+      const replacements = {
+        'https://shop.example': shop.url,
+        'shop.example': SITE,
+        'http://127.0.0.1:8700': shop.url,
+        'http://127.0.0.1:7300': env.PSP_ENDPOINT,
+      };
+      const reader = new Reader({ page, language, home, env, replacements });
+      await reader.prepare();
+      await follow({ reader, shop, keyFor, psp: clientOf(env.PSP_API_KEY) });
+      assert.equal(shop.counts.reuses, 0);
+    });
+  }
+}
+
+/** A step whose block opens a window, in which a person repeats `keys` until `isDone`. It is skipped unless rare. */
+function inWindow({ reader }, keys, isDone) {
+  return async (run, code) => {
+    if (!display) return;
+    const window = { DISPLAY: display.name, CHROMIUM: join(CLIENTS, 'tests/support/chromium-window') };
+    const { env } = reader;
+    reader.env = { ...env, ...window };
+    let hasEnded = false;
+    await Promise.all([run(code).finally(() => (hasEnded = true)), until('the person is done', async () => {
+      if (hasEnded || isDone?.()) return true;
+      await runProgram(`xdotool mousemove 300 500 click 1 sleep 0.3 ${keys()}`.trim().split(' '), reader);
+      return false;
+    })]);
+    reader.env = env;
+  };
+}
+
+/** A step in which a person types the password. */
+const logsIn = (scene) => (run, code) => {
+  const { counts } = scene.shop;
+  const { logins } = counts;
+  return inWindow(scene, () => 'key s e s a m e Return sleep 1', () => counts.logins > logins)(run, code);
+};
+
+/** A step in which a person closes the window once it is logged in. */
+const looks = (scene) => (run, code) => {
+  const { counts } = scene.shop;
+  const { visits } = counts;
+  return inWindow(scene, () => (counts.visits > visits ? 'key ctrl+shift+w' : ''))(run, code);
+};
+
+/** Stores a good login as `shop`, which the key `crawler` then overwrites with a logged-out state. */
+async function overwrite({ psp, keyFor }) {
+  await psp.save('shop', COOKIES);
+  await psp.report('shop', { site: SITE, status: 'ok' });
+  await clientOf(await keyFor('crawler')).save('shop', [{ name: 'theme', value: 'dark', domain: SITE, path: '/' }]);
+}
+
+guide('start/quickstart.md', { js: RARE, python: RARE }, async ({ reader, shop }) => {
+  await cp(join(DOCS, '../.ci/env'), join(reader.clone, '.ci/env'));
+  reader.cwd = reader.clone;
+  await reader.write('.run/dev/dev.json', JSON.stringify({ api_key: reader.env.PSP_API_KEY }, null, 2));
+  Object.assign(reader.env, { PSP_ENDPOINT: '', PSP_API_KEY: '', SHOP_PASSWORD: '', REPOSITORY: '' });
+  await reader.follow({
+    'make run': skip,
+    '.ci/setup': skip,
+    'guides/shop.mjs': async (run, code) =>
+      assert.match(await run(`head -1 <(cd '${DOCS}/..' && ${code.trim()} 0)`), /practice shop is at/),
+  });
+  assert.equal(shop.counts.logins, 1);
+});
+
+guide('guides/share-a-login.md', { js: {}, python: {} }, async (scene) => {
+  await scene.reader.follow({
+    'PSP_API_KEY=psp_...': skip,
+    '& wait': async (run) => {
+      await run();
+      assert.equal(scene.shop.counts.logins, 1);
+    },
+    'psp-edge login': logsIn(scene),
+  });
+});
+
+guide('guides/refresh-tokens.md', { js: RARE, python: RARE }, async ({ reader, shop }) => {
+  await reader.takeFilesOf('guides/share-a-login.md');
+  await reader.shell('node agent.mjs');
+  await reader.follow({
+    // Each method must get two concurrent agents across an expiry.
+    'PSP()': async (run) => {
+      const { refreshes } = shop.counts;
+      shop.expire();
+      const [first, second] = await Promise.all([run(), run()]);
+      assert.equal(first, second);
+      assert.ok(shop.counts.refreshes > refreshes);
+    },
+  });
+  assert.equal(shop.counts.logins, 1);
+});
+
+guide('guides/tests-in-ci.md', { js: {}, python: RARE }, async (scene) => {
+  const { reader, shop } = scene;
+  await reader.follow({
+    '/api/v2/keys': async (run) => (reader.env.PSP_API_KEY = JSON.parse(await run()).key),
+    'runs-on': async (run) => {
+      await rm(reader.clone, { recursive: true });
+      shop.expire();
+      assert.match(await run(), /2 passed/);
+    },
+    'psp-edge login': (run, code) => {
+      assert.equal(shop.counts.logins, 1);
+      return logsIn(scene)(run, code);
+    },
+  });
+});
+
+guide('guides/troubleshooting.md', { js: RARE, python: {} }, async (scene) => {
+  const { reader, shop, psp } = scene;
+  await overwrite(scene);
+  let probe;
+  await reader.follow({ 'check.png': (run) => void (probe = run), 'psp-edge login': logsIn(scene) });
+  if (!process.env.RARE) return;
+
+  // A false alarm corrects itself.
+  await psp.report('shop', { site: SITE, status: 'needs_login' });
+  assert.match(await probe(), /The login works/);
+  await reader.shell('test -s check.png');
+  assert.equal((await psp.status('shop')).sites[SITE].health, 'ok');
+
+  // A login that the site has ended leads to "A refresh failed".
+  const { value } = (await psp.load('shop')).origins[0].localStorage.find(({ name }) => name === 'access_token');
+  await fetch(`${shop.url}/api/logout`, { method: 'POST', headers: { Authorization: `Bearer ${value}` } });
+  assert.match(await probe(), /refresh request with status 401/);
+  assert.equal((await psp.status('shop')).sites[SITE].reason, 'reported');
+});
+
+guide('guides/log-in-by-hand.md', { js: RARE }, async (scene) => {
+  const { reader, shop } = scene;
+  reader.replacements = { 9222: await freePort(), $HOME: reader.home, ...reader.replacements };
+  let browser;
+  await reader.follow({
+    // Background programs end with their block, so the next block starts this one.
+    '--user-data-dir': (_, code) => {
+      browser = code.replace('chromium', `"$CHROMIUM" --no-sandbox --no-first-run ${shop.url}`);
+    },
+    '--from-cdp': (run, code) => logsIn(scene)(async () => {
+      const { visits } = shop.counts;
+      const ready = until('the tab is logged in', () => shop.counts.visits > visits).then(() => reader.write('in', ''));
+      await Promise.all([ready, run(`${browser}until [ -e in ]; do sleep 1; done\n${code}`)]);
+    }),
+    'psp-edge login': logsIn(scene),
+    'psp-edge open': looks(scene),
+  });
+  assert.equal(shop.counts.logins, 2);
+});
+
+guide('guides/ai-agents.md', { js: RARE, python: RARE }, (scene) =>
+  scene.reader.follow({ 'psp-edge login': logsIn(scene) }));
+
+guide('guides/roll-back.md', { js: {}, python: RARE }, async (scene) => {
+  const { reader, psp } = scene;
+  await overwrite(scene);
+  await reader.follow({
+    'psp.rollback': async (run) => {
+      await psp.delete('shop');
+      await overwrite(scene);
+      await run();
+    },
+    'psp-edge undelete': (run) => psp.delete('shop').then(() => run()),
+    OLD_ID: async (run) => {
+      reader.env.OLD_ID = (await psp.status('shop')).id;
+      await psp.delete('shop');
+      await psp.save('shop', []);
+      await assert.rejects(reader.shell('npx --no psp-edge undelete shop'), new RegExp(reader.env.OLD_ID));
+      await run();
+    },
+  });
+  assert.equal((await psp.load('shop')).cookies[0].value, 'secret');
+});
+
+guide('guides/import-and-export.md', { js: RARE, python: RARE }, async ({ reader }) => {
+  if (reader.language === 'python') reader.replacements['npx --no psp-edge'] = 'pspd session';
+  for (const name of ['shop', 'mail']) await reader.write(`logins/${name}.json`, JSON.stringify(COOKIES));
+  await reader.follow();
+  await reader.shell('for file in copy/mail.json state.json cookies.txt; do grep -q secret $file; done');
+});
+
+guide('guides/notifications.md', { js: RARE, python: RARE }, async ({ reader }) => {
+  reader.replacements = { 8080: await freePort() };
+  if (reader.language === 'python') await reader.shell('python3 -m venv .venv && . .venv/bin/activate');
+  const url = `http://${SITE}:${reader.replacements[8080]}`;
+  let receiver;
+  await reader.follow({
+    'pspd dev': skip,
+    ' &\n': async (run, code) => {
+      receiver = run(`grep -m1 login.needs_login <(${code})`);
+      await until('an unsigned request is refused', async () => (await fetch(url, { method: 'POST' })).status === 401);
+    },
+    'webhook deliveries': (run) => receiver.then(() => run()),
+  });
+});
+
+guide('guides/team-and-keys.md', { js: {}, python: RARE }, async ({ reader, psp }) => {
+  await psp.save('shop', COOKIES);
+  let crawler;
+  await reader.follow({
+    'pspd dev': skip,
+    'key make': async (run) => {
+      const { id, key } = JSON.parse(await run());
+      [reader.env.KEY_ID, crawler] = [id, clientOf(key)];
+      await crawler.save('crawler.shop', COOKIES);
+      await assert.rejects(crawler.delete('crawler.shop'), { code: 'forbidden' });
+      await assert.rejects(crawler.load('shop'), { code: 'out_of_scope' });
+    },
+  });
+  await assert.rejects(crawler.load('crawler.shop'), { code: 'unauthorized' });
+});
+
+guide('guides/costs.md', { js: RARE }, async ({ reader, psp }) => {
+  for (const name of ['shop', 'mail']) await psp.save(name, COOKIES);
+  await until('both are billed', async () => (await reader.shell('pspd usage invoice')).includes('$0.02'));
+  await reader.follow();
+});
+
+test('every guide is followed', () => {
+  assert.deepEqual(readdirSync(join(DOCS, 'guides')).filter((name) => !followed.has(`guides/${name}`)), []);
+});
+
+test('both packages have the warnings that troubleshooting.md quotes', () => {
+  const quotes = readFileSync(join(DOCS, 'guides/troubleshooting.md'), 'utf8').match(/(?<=^> ).*/gm);
+  for (const folder of ['js/src', 'python/src']) {
+    const source = readdirSync(join(CLIENTS, folder), { recursive: true }).filter((name) => /\.(ts|py)$/.test(name))
+      .map((name) => readFileSync(join(CLIENTS, folder, name), 'utf8')).join().replaceAll('\\`', '`');
+    assert.deepEqual(quotes.flatMap((quote) => quote.split('…')).filter((part) => !source.includes(part.trim())), []);
+  }
+});
