@@ -1,9 +1,12 @@
 // Finds the Playwright that the user has installed. It is loaded only when a browser has to be attached.
 
-import { createRequire } from 'node:module';
-import { join } from 'node:path';
+import Module from 'node:module';
+import { resolve } from 'node:path';
 import type { BrowserType } from 'playwright-core';
 import { PSPError } from './errors.js';
+
+/** The first Playwright that reads IndexedDB. Older ones ignore the option. */
+export const INDEXED_DB_SINCE = '1.51';
 
 /** An installed copy of Playwright. */
 export interface Installed {
@@ -19,7 +22,11 @@ export function isOlder(version: string, than: string): boolean {
 /** The copies that this package or the working folder can import, the oldest first. */
 export function installed(): Installed[] {
   const found: Installed[] = [];
-  for (const load of [createRequire(__filename), createRequire(join(process.cwd(), 'index.js'))]) {
+  // An ESM bundle has no `__filename`. It is usually the main script.
+  const own = typeof __filename === 'string' ? [__filename] : process.argv.slice(1, 2);
+  // webpack would remove a direct call, because it cannot follow the argument.
+  const createRequire = Module.createRequire.bind(Module);
+  for (const load of [...own, 'index.js'].map((path) => createRequire(resolve(path)))) {
     for (const name of ['playwright-core', 'playwright', '@playwright/test']) {
       try {
         const { version } = load(`${name}/package.json`) as { version: string };
@@ -41,6 +48,17 @@ export function newest(): Installed {
   throw new PSPError(
     'This browser is read and written through Playwright 1.60 or later: run `npm install playwright-core@latest`. ' +
       'It downloads no browser. Cookies alone need no Playwright: see the option `format`.',
+    { code: 'playwright_missing' },
+  );
+}
+
+/** Refuses a Playwright with which `use` would remove the IndexedDB of a shared login. */
+export function checkCanShare(): void {
+  const version = installed().at(-1)?.version;
+  if (version === undefined || !isOlder(version, INDEXED_DB_SINCE)) return;
+  throw new PSPError(
+    `Sharing a login needs Playwright ${INDEXED_DB_SINCE} or later, and ${version} is installed. ` +
+      'Update it, or pass the result of `load` as `storageState`.',
     { code: 'playwright_missing' },
   );
 }

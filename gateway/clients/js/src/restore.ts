@@ -101,7 +101,8 @@ export function rewrite(context: BrowserContext, state: StorageState, has: HostF
     const old = partOf(present, has);
     const wanted = folded(partOf(state, has), old);
     // Another site may rotate a cookie meanwhile, so its cookies are not written back either.
-    if (!sitesIn(present, []).every(has)) {
+    // An older Playwright cannot replace a whole context.
+    if (!sitesIn(present, []).every(has) || typeof context.setStorageState !== 'function') {
       await writeOrigins(context, wanted.origins);
       return replaceCookies(context, wanted.cookies, has);
     }

@@ -11,6 +11,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Browser, BrowserContext, Page } from 'playwright-core';
 import { PSPError, invalid } from '../errors.js';
+import { checkCanShare } from '../playwright.js';
 import type { SaveOptions, StorageState } from '../types.js';
 import { Agent } from './agent.js';
 import { type Connection, SessionApi } from './api.js';
@@ -54,6 +55,7 @@ export class Sharing {
     }
     checkFunction('The last argument of `use`', work);
     checkUseOptions(options);
+    checkCanShare();
     const { sites, group, check, login, url, exclusive = false, waitForLogin = 0 } = options;
     const settings = {
       sites: sites && hostsIn('sites', sites),

@@ -105,7 +105,8 @@ async def rewrite(context: Any, state: State, has: HostFilter) -> None:
     old = part_of(present, has)["origins"]
     wanted = folded(part_of(state, has), old)
     # Another site may rotate a cookie meanwhile, so its cookies are not written back either.
-    if not all(map(has, sites_in(present, []))):
+    # An older Playwright cannot replace a whole context.
+    if not all(map(has, sites_in(present, []))) or not hasattr(context, "set_storage_state"):
         await _write_origins(context, wanted["origins"])
         await replace_cookies(context, wanted["cookies"], has)
         return
