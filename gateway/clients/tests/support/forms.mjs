@@ -26,6 +26,7 @@ export function testForms(envOf) {
   const server = createServer((request, response) => {
     received = request.headers.cookie ?? '';
     if (request.url === '/logout') response.setHeader('Set-Cookie', 'sid=; Max-Age=0');
+    if (request.url === '/account') return response.writeHead(302, { Location: at('sign-in.localhost') }).end();
     response.setHeader('Content-Type', request.url.endsWith('.mp4') ? 'video/mp4' : 'text/html');
     response.end('<!doctype html><link rel="icon" href="data:,">');
   });
@@ -85,13 +86,28 @@ export function testForms(envOf) {
     for (const [host, hasOtherSite] of [['one.localhost', false], ['two.localhost', true]]) {
       const own = [cookie('sid', host), cookie('__Host-id', host, { secure: true }), cookie('wide', `.${host}`)];
       await psp.save('selenium', hasOtherSite ? [...own, cookie('other', 'other.localhost')] : own);
-      const url = hasOtherSite ? at(host) : undefined;
       await visit(host);
+      const url = await driver.getCurrentUrl();
       for (const each of await psp.load('selenium', { format: 'selenium', url })) await driver.manage().addCookie(each);
       assert.equal(await visit(host), '__Host-id sid wide');
       assert.equal(await visit(`www.${host}`), 'wide');
       await visit(host, '/logout');
       assert.equal(await visit(host), '__Host-id wide');
+    }
+  });
+
+  test('in Selenium, no cookie reaches a sign-in host to which the browser was redirected', async (t) => {
+    const driver = await new Builder().forBrowser('chrome').build();
+    t.after(() => driver.quit());
+    const host = 'shop.localhost';
+    await psp.save('redirected', [cookie('sid', host), cookie('__Host-id', host, { secure: true })]);
+    await driver.get(at(host, '/account'));
+    for (const url of [await driver.getCurrentUrl(), undefined]) {
+      for (const each of await psp.load('redirected', { format: 'selenium', url })) {
+        await driver.manage().addCookie(each).catch(({ name }) => assert.equal(name, 'InvalidCookieDomainError'));
+      }
+      await driver.navigate().refresh();
+      assert.equal(received, '', `with the url ${url}`);
     }
   });
 
