@@ -81,11 +81,13 @@ function inWindow({ reader }, keys, isDone) {
     const { env } = reader;
     reader.env = { ...env, ...window };
     let hasEnded = false;
-    await Promise.all([run(code).finally(() => (hasEnded = true)), until('the person is done', async () => {
-      if (hasEnded || isDone?.()) return true;
-      await runProgram(`xdotool mousemove 300 500 click 1 sleep 0.3 ${keys()}`.trim().split(' '), reader);
-      return false;
-    })]);
+    // The step ends only with its command. A window that stayed open would get the next test's keys.
+    const act = async () => {
+      while (!hasEnded && !isDone?.()) {
+        await runProgram(`xdotool mousemove 300 500 click 1 sleep 0.3 ${keys()}`.trim().split(' '), reader);
+      }
+    };
+    await Promise.all([run(code).finally(() => (hasEnded = true)), act()]);
     reader.env = env;
   };
 }
@@ -211,7 +213,7 @@ guide('guides/log-in-by-hand.md', { js: RARE }, async (scene) => {
 guide('guides/ai-agents.md', { js: RARE, python: RARE }, (scene) =>
   scene.reader.follow({ 'psp-edge login': logsIn(scene) }));
 
-guide('guides/roll-back.md', { js: {}, python: RARE }, async (scene) => {
+guide('guides/roll-back.md', { js: RARE, python: RARE }, async (scene) => {
   const { reader, psp } = scene;
   await overwrite(scene);
   await reader.follow({
