@@ -83,7 +83,7 @@ function inWindow({ reader }, keys, isDone) {
     let hasEnded = false;
     // The step ends only with its command. A window that stayed open would get the next test's keys.
     const act = async () => {
-      while (!hasEnded && !isDone?.()) {
+      while (!hasEnded && !isDone()) {
         await runProgram(`xdotool mousemove 300 500 click 1 sleep 0.3 ${keys()}`.trim().split(' '), reader);
       }
     };
@@ -103,7 +103,13 @@ const logsIn = (scene) => (run, code) => {
 const looks = (scene) => (run, code) => {
   const { counts } = scene.shop;
   const { visits } = counts;
-  return inWindow(scene, () => (counts.visits > visits ? 'key ctrl+shift+w' : ''))(run, code);
+  // A second press would close the tab in which the save reads the storage.
+  let isClosed = false;
+  const keys = () => {
+    isClosed = counts.visits > visits;
+    return isClosed ? 'key ctrl+shift+w' : '';
+  };
+  return inWindow(scene, keys, () => isClosed)(run, code);
 };
 
 /** Stores a good login as `shop`, which the key `crawler` then overwrites with a logged-out state. */
