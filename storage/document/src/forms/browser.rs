@@ -15,6 +15,10 @@ const SECURE_PREFIXES: [&str; 3] = ["__secure-", "__host-", "__http-"];
 pub(super) fn accepted<'a>(mut cookie: Cookie<'a>, warnings: &mut Warnings) -> Option<Cookie<'a>> {
     let name = cookie.name().trim_matches([' ', '\t']).to_owned();
     let mut warn = |text| warnings.add(text, &name);
+    // People type the dot for subdomains also after a scheme.
+    if let Some((scheme, rest)) = cookie.host().split_once("://.") {
+        cookie.domain = format!(".{scheme}://{rest}");
+    }
     let sent = cookie.host();
     let (host, change) = if let Some(host) = canonical_host(sent) {
         (

@@ -129,13 +129,6 @@ fn export_for(
     // These come first, because an answer has room for few warnings.
     warn_of_storage(sections, &mut warnings);
     warn_of_session_storage(sections, &mut warnings)?;
-    let known = if page.is_some() {
-        selenium::Page::Named
-    } else if output == Output::Selenium && has_one_host(sections)? {
-        selenium::Page::Assumed
-    } else {
-        selenium::Page::Unknown
-    };
     let mut list = if output == Output::Netscape {
         netscape::HEADER.into()
     } else {
@@ -156,7 +149,7 @@ fn export_for(
             Output::Selenium if page.is_some_and(|page| !page.has_domain(&cookie.domain)) => {
                 warnings.add("the page at `url` cannot set the cookies of other hosts, so they are left out", cookie.host());
             }
-            Output::Selenium => selenium::fields(&cookie, known, warnings).push(&[], &mut list),
+            Output::Selenium => selenium::fields(&cookie, page.is_some(), warnings).push(&[], &mut list),
             Output::Netscape => netscape::push_cookie(&cookie, warnings, &mut list),
         }
         check_export_size(list.len())
@@ -394,18 +387,6 @@ fn devtools_fields(cookie: &Cookie<'_>, site_key: &str) -> Fields {
         .extend(priority.map(|word| ("priority", quoted(word))));
     fields.add_partition(cookie.partition.as_ref(), site_key);
     fields
-}
-
-/// Whether the page of one host can set all cookies that Selenium gets.
-fn has_one_host(sections: &Sections) -> Result<bool, DocumentError> {
-    let mut hosts = selenium::Hosts::default();
-    for_each_accepted(sections, &mut Warnings::default(), |cookie, _| {
-        if !is_of_another_site(&cookie) && !cookie.name().is_empty() {
-            hosts.add(&cookie);
-        }
-        Ok(())
-    })?;
-    Ok(hosts.is_one())
 }
 
 fn is_of_another_site(cookie: &Cookie<'_>) -> bool {

@@ -376,7 +376,7 @@ fn from_state(state: Members<'_>, warnings: &mut Warnings) -> Result<Vec<u8>, Do
                 return check_import_size(list.len());
             }
             let sent = members(text)?;
-            let mut cookie = stores::read(&sent).map_err(|bad| bad.at(position))?;
+            let mut cookie = stores::read(&sent, warnings).map_err(|bad| bad.at(position))?;
             // An element that is no object gets the error for its type below.
             has_usable |= review(&cookie, warnings) || !text.starts_with(b"{");
             if !text.starts_with(b"{") || has_usual_spelling(text, &sent) {

@@ -3,6 +3,8 @@
 //! A cookie that a browser would refuse is kept with a warning. A body that has only such cookies is refused, because
 //! it would replace a login with nothing.
 
+use std::collections::BTreeMap;
+
 use super::super::error::DocumentError;
 use super::super::field::{COOKIE, Field, check_field};
 use super::super::members::members;
@@ -34,6 +36,8 @@ pub(super) struct CookieList<'a> {
     has_usable: bool,
     /// The container of Firefox whose cookies are kept: the usual one if the body has it, or that of the first cookie.
     container: Option<String>,
+    /// The first `storeId` of each cookie, by its name, domain and path.
+    store_ids: BTreeMap<[String; 3], String>,
 }
 
 impl<'a> CookieList<'a> {
@@ -47,6 +51,7 @@ impl<'a> CookieList<'a> {
             encrypted: 0,
             has_usable: false,
             container: None,
+            store_ids: BTreeMap::new(),
         }
     }
 
@@ -91,7 +96,7 @@ impl<'a> CookieList<'a> {
         warnings: &mut Warnings,
     ) -> Result<(), DocumentError> {
         let (sent, position) = (members(text)?, self.count);
-        let mut cookie = stores::read(&sent).map_err(|bad| bad.at(position))?;
+        let mut cookie = stores::read(&sent, warnings).map_err(|bad| bad.at(position))?;
         if cookie.name.is_none() || (cookie.value.is_none() && cookie.domain.is_empty()) {
             return Err(refused(format!(
                 "the body is a list, but its element {position} (from 0) is no cookie: a cookie is an object with a \
@@ -113,6 +118,21 @@ impl<'a> CookieList<'a> {
                 "the cookies are of several containers of Firefox, which may be different users; send the rows \
                  with one `userContextId` in `originAttributes`",
             ));
+        }
+        if let Some(store) = stores::store_id(&sent) {
+            let identity = [cookie.name(), &cookie.domain, &cookie.path].map(str::to_owned);
+            if *self
+                .store_ids
+                .entry(identity)
+                .or_insert_with(|| store.clone())
+                != store
+            {
+                warnings.add(
+                    "cookies are in several containers (`storeId`), which may be different users, and a browser keeps \
+                     only the last one; export each container as a login of its own",
+                    cookie.name(),
+                );
+            }
         }
         if cookie.value().is_empty() && stores::has_encrypted_value(&sent) {
             warnings.add(

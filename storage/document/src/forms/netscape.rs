@@ -226,7 +226,7 @@ fn columns(line: &str) -> Vec<&str> {
 }
 
 /// The content of a cell that is quoted as in RFC 4180.
-fn unquoted(cell: &str) -> Option<String> {
+pub(super) fn unquoted(cell: &str) -> Option<String> {
     let inner = cell.strip_prefix('"')?.strip_suffix('"')?;
     (!inner.replace("\"\"", "").contains('"')).then(|| inner.replace("\"\"", "\""))
 }

@@ -81,9 +81,13 @@ pub(super) fn is_of_tough_cookie(sent: &Members<'_>) -> bool {
 }
 
 /// Reads a cookie of any tool or store.
-pub(super) fn read<'a>(sent: &Members<'a>) -> Result<Cookie<'a>, BadField> {
+pub(super) fn read<'a>(
+    sent: &Members<'a>,
+    warnings: &mut Warnings,
+) -> Result<Cookie<'a>, BadField> {
     let mut cookie = Cookie::read(sent)?;
     if !is_of_store(sent) {
+        correct_same_site(&mut cookie, sent, warnings);
         return Ok(cookie);
     }
     if is_of_tough_cookie(sent) {
@@ -121,6 +125,35 @@ pub(super) fn read<'a>(sent: &Members<'a>) -> Result<Cookie<'a>, BadField> {
     }
     correct_host(&mut cookie);
     Ok(cookie)
+}
+
+/// Playwright for .NET numbers `SameSite` in the reverse order of the browsers' databases. Its cookies have exactly
+/// Playwright's fields, and flags that are no numbers.
+fn correct_same_site(cookie: &mut Cookie<'_>, sent: &Members<'_>, warnings: &mut Warnings) {
+    let reversed = match (text(sent, "sameSite").as_deref(), cookie.same_site) {
+        (Some("0"), Some(_)) => "Strict",
+        (Some("2"), Some(_)) => "None",
+        _ => return,
+    };
+    let has = |name| text(sent, name).is_some();
+    let is_flag = |name| matches!(text(sent, name).as_deref(), Some("true" | "false"));
+    if cookie.rest.is_empty()
+        && ["domain", "path", "expires"].into_iter().all(has)
+        && is_flag("httpOnly")
+        && is_flag("secure")
+    {
+        cookie.same_site = Some(reversed);
+    } else {
+        warnings.add(
+            "tools number `sameSite` differently; 0 is read as None and 2 as Strict, so write the word if that is wrong for",
+            cookie.name(),
+        );
+    }
+}
+
+/// The cookie store that an extension names: a container of Firefox, or a private window.
+pub(super) fn store_id(sent: &Members<'_>) -> Option<String> {
+    text(sent, "storeId").map(Cow::into_owned)
 }
 
 /// The text of a member that is not null, in any spelling of its name.

@@ -172,10 +172,9 @@ fn what_a_browser_would_refuse_is_changed_or_left_out_with_a_warning() {
             !state.contains("None") && state.contains(r#""domain":"a.test","path":"/","#),
             "{state}"
         );
-        assert!(
-            given(&sections, Output::Selenium)
-                .contains(r#""secure":true,"sameSite":"Lax","host":"a.test"}"#)
-        );
+        assert!(given(&sections, Output::Selenium).contains(
+            r#""domain":"a.test","path":"/","httpOnly":false,"secure":true,"sameSite":"Lax"}"#
+        ));
     }
 }
 

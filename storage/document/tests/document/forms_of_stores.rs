@@ -138,3 +138,72 @@ fn pythons_own_forms_keep_their_flags() {
         assert_eq!(stored(body, None).1, "");
     }
 }
+
+#[test]
+fn numbers_for_same_site_mean_what_playwright_for_dotnet_means() {
+    for (number, word) in [(0, "Strict"), (1, "Lax"), (2, "None")] {
+        let body = format!(
+            r#"[{{"name":"a","value":"1","domain":"e.test","path":"/","expires":-1,"httpOnly":false,"secure":true,"sameSite":{number}}}]"#
+        );
+        for body in [body.replace("\"s", "\"S"), body] {
+            assert_eq!(cookies(&body), format!("e.test / a=1 {word} secure"));
+            assert_eq!(stored(body, None).1, "");
+        }
+    }
+    let of_unknown_tool = r#"[{"name":"a","value":"1","domain":"e.test","secure":1,"sameSite":2}]"#;
+    assert_eq!(cookies(of_unknown_tool), "e.test / a=1 Strict secure");
+    assert!(stored(of_unknown_tool, None).1.contains("`sameSite`"));
+}
+
+#[test]
+fn a_cookie_in_two_containers_is_named_in_a_warning() {
+    let warnings = |second: &str| {
+        let body = format!(
+            r#"[{{"name":"sid","value":"1","domain":"e.test","storeId":"firefox-container-1"}},
+                {{"name":"{second}","value":"2","domain":"e.test","storeId":"firefox-container-2"}}]"#
+        );
+        stored(body, None).1
+    };
+    assert!(warnings("sid").contains("containers") && warnings("sid").ends_with("`sid`"));
+    assert_eq!(warnings("other"), "");
+}
+
+#[test]
+fn a_domain_that_is_typed_as_a_url_keeps_its_dot() {
+    for domain in ["https://.shop.test/", "http://.Shop.test:8080"] {
+        let body = format!(r#"[{{"name":"a","value":"1","domain":"{domain}"}}]"#);
+        assert_eq!(cookies(&body), ".shop.test / a=1 Lax");
+    }
+}
+
+#[test]
+fn a_cookie_table_may_have_quoted_cells_and_any_order_of_titles() {
+    for table in [
+        "a|1|e.test|/|Session|2||✓|Strict",
+        "Domain|SameSite|Name|Secure|Expires / Max-Age|Path|Value|HttpOnly\ne.test|Strict|a|✓|Session|/|1",
+        "Name|Value|Domain|Path|SameSite|Priority|Secure|HttpOnly\na|1|e.test|/|Strict|Medium|✓\n||",
+    ] {
+        let quoted = table
+            .lines()
+            .map(|line| format!("\"{}\"\r\n", line.replace('|', "\"\t\"")));
+        for body in [table.replace('|', "\t"), quoted.collect()] {
+            assert_eq!(cookies(&body), "e.test / a=1 Strict secure", "{body}");
+            assert_eq!(stored(&body, None).1, "", "{body}");
+        }
+    }
+    let titles = "Name\tValue\tDomain\tPath\n";
+    assert!(error(&format!("{titles}a\t1\te.test"), None).contains("line 2"));
+    assert!(
+        stored(format!("{titles}a\t1\te.test\t/"), None)
+            .1
+            .ends_with("`Secure`, `HttpOnly`")
+    );
+    // The value has quotes of its own, which a spreadsheet doubles.
+    for cell in [r#""x""#, r#""""x""""#] {
+        let sections = stored(format!("a\t{cell}\te.test\t/\tSession\t4"), None).0;
+        assert!(
+            given(&sections, Output::Cdp).contains(r#""value":"\"x\"""#),
+            "{cell}"
+        );
+    }
+}

@@ -136,41 +136,15 @@ fn a_cookie_file_has_lines_for_curl_wget_and_python() {
 }
 
 #[test]
-fn selenium_gets_a_host_only_cookie_without_a_domain_if_one_host_has_all_cookies() {
-    let own = ("own", r#""domain":"www.shop.test""#);
-    let embedded = r#""domain":"chat.test","secure":true,"partitionKey":"https://shop.test""#;
-    for (other, is_one_host) in [
-        (r#""domain":"WWW.shop.test""#, true),
-        (r#""domain":".shop.test""#, true),
-        (embedded, true),
-        (r#""domain":"shop.test""#, false),
-        (r#""domain":".eu.www.shop.test""#, false),
-        (r#""domain":".other.test""#, false),
-    ] {
-        for cookies in [[own, ("other", other)], [("other", other), own]] {
-            let (body, warnings) = loaded(&login(&cookies), Output::Selenium);
-            assert_eq!(
-                warnings.contains("only on a page of"),
-                is_one_host,
-                "{warnings}"
-            );
-            assert_eq!(
-                body.contains(r#""host":"www.shop.test""#),
-                is_one_host,
-                "{body}"
-            );
-            assert_eq!(
-                body.contains(r#""domain":"www.shop.test""#),
-                !is_one_host,
-                "{body}"
-            );
-            assert_eq!(
-                warnings.contains("`own`"),
-                !is_one_host,
-                "{other}: {warnings}"
-            );
-        }
-    }
+fn selenium_gets_each_cookie_with_its_domain_unless_the_page_is_named() {
+    let sections = login(&[("own", r#""domain":"www.shop.test""#)]);
+    let (body, warnings) = loaded(&sections, Output::Selenium);
+    assert!(body.contains(r#""domain":"www.shop.test""#), "{body}");
+    assert!(warnings.contains("`url`: `own`"), "{warnings}");
+    let page = Address::parse("https://www.shop.test/").unwrap();
+    let named = document::forms::selenium_cookies(&sections, &page).unwrap();
+    let body = String::from_utf8(named.body).unwrap();
+    assert!(body.contains("own") && !body.contains("domain"), "{body}");
 }
 
 #[test]
