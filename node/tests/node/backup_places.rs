@@ -233,3 +233,15 @@ async fn a_restore_names_the_sessions_that_stay_deleted() {
     assert_members(&restored["deletedSessions"][0], &named);
     assert_contains(&said, &[ids[0].as_str(), "pspd session undelete"]);
 }
+
+#[tokio::test]
+async fn a_backup_creates_the_folders_of_its_path_and_says_so() {
+    let cluster = crate::support::dev().with_nodes(1).start().await;
+    let folder = cluster.folder().join("backups/2026/12");
+    let done = cluster.pspd(&format!("backup create --to {}", folder.display()));
+    assert_contains(
+        &String::from_utf8_lossy(&done.stderr),
+        &["created the folders", "backups did not exist"],
+    );
+    cluster.run(&format!("backup verify --from {}", folder.display()));
+}

@@ -96,6 +96,8 @@ pub(super) fn open(
     let builder = AmazonS3Builder::new()
         .with_url(url.as_str())
         .with_client_options(options)
+        // Objects are removed one by one, and some stores have no bulk delete.
+        .with_disable_bulk_delete(true)
         .with_retry(limits.retry.clone())
         .with_http_connector(connector);
     let store = settings
@@ -104,7 +106,14 @@ pub(super) fn open(
             builder.with_config(key, value)
         })
         .build()?;
-    Ok((Versions { store, client }, ObjectStoreScheme::parse(url)?.1))
+    Ok((
+        Versions {
+            store,
+            client,
+            retry: limits.retry.clone(),
+        },
+        ObjectStoreScheme::parse(url)?.1,
+    ))
 }
 
 /// Creates clients with a timeout for each request that depends on its size.

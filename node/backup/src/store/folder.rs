@@ -11,7 +11,8 @@ use std::path::{Path as FilePath, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use environment::exit::{Exit, Problem};
+use environment::console;
+use environment::exit::{Exit, OrProblem as _, Problem};
 use object_store::path::Path;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
@@ -40,6 +41,25 @@ impl Folder {
             root: root?,
             changed: Mutex::default(),
         })
+    }
+
+    /// Creates the missing parents of the folder, and tells the user.
+    pub(super) fn create_parents(&self) -> Result<(), Problem> {
+        let parents = self.root.ancestors().skip(1);
+        let missing: Vec<_> = parents.take_while(|parent| !parent.exists()).collect();
+        if let Some(highest) = missing.last() {
+            create_parent(&self.root).or_problem(Exit::Config, || {
+                format!("cannot create {}", self.root.display())
+            })?;
+            let changed = missing.iter().filter_map(|folder| folder.parent());
+            self.changed.lock().extend(changed.map(FilePath::to_owned));
+            console::note(&format!(
+                "created the folders of {}, because {} did not exist: if you expected it to, check its spelling and whether its disk is mounted",
+                self.root.display(),
+                highest.display()
+            ));
+        }
+        Ok(())
     }
 
     /// Creates the folder if it does not exist. A missing parent is probably a mistake, or a disk that is not mounted.

@@ -127,6 +127,16 @@ impl BackupStore {
         Ok(place)
     }
 
+    /// Like [`BackupStore::create`], but also creates a folder's parents, and says so.
+    pub fn create_with_parents(name: &str) -> Result<Self, Problem> {
+        let place = Self::open(name)?;
+        if let Backend::Folder(folder) = &place.backend {
+            folder.create_parents()?;
+            folder.create()?;
+        }
+        Ok(place)
+    }
+
     /// A bucket in memory.
     #[cfg(test)]
     pub(crate) fn in_memory() -> Self {

@@ -4,12 +4,14 @@ use std::error::Error;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::Method;
+use http::{Method, StatusCode};
+use object_store::RetryConfig;
 use object_store::aws::AmazonS3;
-use object_store::client::{HttpClient, HttpRequestBody};
+use object_store::client::{HttpClient, HttpErrorKind, HttpRequestBody};
 use object_store::path::Path;
 use object_store::signer::{SignedUrlOptions, Signer as _};
 use serde::Deserialize;
+use tokio::time::{Instant, sleep};
 
 /// How long a request's signature is valid.
 const VALIDITY: Duration = Duration::from_mins(5);
@@ -22,6 +24,7 @@ pub(super) type Failed = Box<dyn Error + Send + Sync>;
 pub(super) struct Versions {
     pub(super) store: AmazonS3,
     pub(super) client: HttpClient,
+    pub(super) retry: RetryConfig,
 }
 
 /// The answer to <https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectVersions.html>.
@@ -82,7 +85,7 @@ impl Versions {
         Err("the list of versions does not end".into())
     }
 
-    /// No error has the URL, which is signed.
+    /// Retries as the client library does. No error has the URL, which is signed.
     async fn send(
         &self,
         method: Method,
@@ -94,15 +97,34 @@ impl Versions {
             .store
             .signed_url_opts(method.clone(), path, VALIDITY, &options)
             .await?;
-        let request = http::Request::builder()
-            .method(&method)
-            .uri(url.as_str())
-            .body(HttpRequestBody::empty())?;
-        let answer = self
-            .client
-            .execute(request)
-            .await
-            .map_err(|error| format!("the store did not answer ({:?})", error.kind()))?;
+        let (began, mut retries) = (Instant::now(), 0);
+        let answer = loop {
+            let request = http::Request::builder()
+                .method(&method)
+                .uri(url.as_str())
+                .body(HttpRequestBody::empty())?;
+            let answer = self.client.execute(request).await;
+            let is_transient = match &answer {
+                Ok(answer) => {
+                    answer.status().is_server_error()
+                        || matches!(answer.status().as_u16(), 408 | 429)
+                }
+                Err(error) => error.kind() != HttpErrorKind::Unknown,
+            };
+            if !is_transient
+                || retries == self.retry.max_retries
+                || began.elapsed() > self.retry.retry_timeout
+            {
+                break answer
+                    .map_err(|error| format!("the store did not answer ({:?})", error.kind()))?;
+            }
+            retries += 1;
+            sleep(self.retry.backoff.max_backoff).await;
+        };
+        // An earlier try may have removed the version.
+        if method == Method::DELETE && answer.status() == StatusCode::NOT_FOUND && retries > 0 {
+            return Ok(Bytes::new());
+        }
         if !answer.status().is_success() {
             return Err(format!("the store answered a {method} with {}", answer.status()).into());
         }

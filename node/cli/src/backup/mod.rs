@@ -46,7 +46,7 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
             adopt,
             output,
         } => {
-            let place = BackupStore::create(&to)?;
+            let place = BackupStore::create_with_parents(&to)?;
             let wanted = create::CreateOptions {
                 full,
                 partial,

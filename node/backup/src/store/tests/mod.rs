@@ -141,6 +141,12 @@ impl Bucket {
         }
         let (step, number) = query.split_once('=').unwrap_or((query, ""));
         match (method, step) {
+            ("GET", _) if query.contains("versions") => {
+                let content = "<ListVersionsResult><Version><Key>psp/keys/a</Key><VersionId>old</VersionId>\
+                    <IsLatest>false</IsLatest></Version></ListVersionsResult>";
+                Answer::new("200 OK", String::new(), content)
+            }
+            ("POST", "delete") => Answer::new("501 Not Implemented", String::new(), ""),
             ("GET" | "HEAD", _) => self.read(path, request.range()),
             ("POST", "uploads") => {
                 self.parts.clear();

@@ -106,3 +106,20 @@ async fn a_store_that_ignores_conditions_is_warned_of() {
         }
     }
 }
+
+#[tokio::test]
+async fn an_object_is_removed_without_a_bulk_delete() {
+    let served = Served::with(0, |_| ()).await;
+    served.place.remove("keys").await.expect("removed");
+    assert_eq!(served.count("DELETE /backups/psp/keys"), 1);
+}
+
+#[tokio::test]
+async fn older_key_files_are_removed_although_the_store_asks_to_slow_down() {
+    let failures = vec![("versions", UNAVAILABLE), ("versionId=old", UNAVAILABLE)];
+    let served = Served::with(2, |bucket| bucket.failures = failures).await;
+    served.place.remove_old_keys().await.expect("removed");
+    assert_eq!(served.count("versionId=old"), 2);
+    served.bucket.lock().failures = vec![("versionId=old", UNAVAILABLE); 3];
+    assert!(served.place.remove_old_keys().await.is_err());
+}
