@@ -30,9 +30,9 @@ pub(crate) enum Agreement {
     Unknown,
     /// More nodes have it than any other one.
     Agreed,
-    /// As many have another one. The node stays ready, because no other would serve better.
+    /// As many have another one, but these are newer, or some nodes are silent. The node stays ready.
     Disputed,
-    /// More nodes have another one, or it was replaced.
+    /// More nodes have another one, or as many with an older node among them, or it was replaced.
     Outvoted,
 }
 
@@ -114,8 +114,9 @@ impl SecretRotation {
         }
     }
 
-    /// Compares the nodes that agree with this one, itself included, with the largest group of the others.
-    pub(super) fn compare(&self, poll: &Poll) -> Agreement {
+    /// Compares the nodes that agree with this one, itself included, with the largest group of the others. A node whose
+    /// secret `was_agreed` since its start loses no tie.
+    pub(super) fn compare(&self, poll: &Poll, was_agreed: bool) -> Agreement {
         if self.current().is_none() {
             return Agreement::Outvoted;
         }
@@ -135,7 +136,14 @@ impl SecretRotation {
             .max()
             .unwrap_or(0);
         let with = 1 + agreeing(&own);
-        if against > with {
+        // In a tie, the cluster's secret is that of the oldest node: a node that joins brings the wrong one.
+        let mut older = poll.reports.iter().filter(|node| node.node < poll.own);
+        let oldest =
+            older.find(|node| agree(&own, &node.secrets) || agreeing(&node.secrets) == with);
+        let loses_tie = !was_agreed
+            && poll.silent == 0
+            && oldest.is_some_and(|node| !agree(&own, &node.secrets));
+        if against > with || loses_tie {
             Agreement::Outvoted
         } else if with > against + poll.silent {
             Agreement::Agreed
@@ -287,11 +295,29 @@ mod tests {
     fn compared(own: &SecretRotation, others: &[&[u8]], silent: usize) -> Agreement {
         let others: Vec<_> = others.iter().map(|bytes| node(bytes)).collect();
         let reports = reports(&others.iter().collect::<Vec<_>>()).nodes;
-        own.compare(&Poll { reports, silent })
+        own.compare(
+            &Poll {
+                reports,
+                silent,
+                own: 0,
+            },
+            false,
+        )
     }
 
     #[test]
-    fn only_a_larger_group_outvotes_a_node() {
+    fn the_newer_node_loses_a_tie_unless_its_secret_was_the_clusters() {
+        let poll = Poll {
+            reports: reports(&[&node(&[9])]).nodes,
+            silent: 0,
+            own: 2,
+        };
+        assert_eq!(node(&[1]).compare(&poll, false), Agreement::Outvoted);
+        assert_eq!(node(&[1]).compare(&poll, true), Agreement::Disputed);
+    }
+
+    #[test]
+    fn only_a_larger_group_outvotes_the_oldest_node() {
         let own = node(&[1]);
         assert_eq!(compared(&own, &[], 0), Agreement::Agreed);
         assert_eq!(compared(&own, &[&[1]], 1), Agreement::Agreed);

@@ -205,7 +205,7 @@ impl Watcher {
                 .is_none_or(|at| at.elapsed() >= RELOAD_INTERVAL);
         if is_due && let Some(poll) = survey::of_oldest(host).await {
             self.secrets.learn(&poll.reports);
-            match self.secrets.compare(&poll) {
+            match self.secrets.compare(&poll, self.compared.is_some()) {
                 Agreement::Unknown => {}
                 known => agreement = known,
             }
@@ -224,7 +224,7 @@ impl Watcher {
             self.secrets.note_saved();
         }
         match agreement {
-            Agreement::Outvoted => Err("most nodes have another cluster secret, or a newer one: give this node their file. If that is lost, use `pspd key new-secret`".to_owned()),
+            Agreement::Outvoted => Err("the cluster has another cluster secret, or a newer one: give this node the file that the cluster has used so far. If that is lost, use `pspd key new-secret`".to_owned()),
             Agreement::Disputed => Err("the nodes have different cluster secrets: give all of them the same file".to_owned()),
             Agreement::Agreed | Agreement::Unknown => followed,
         }

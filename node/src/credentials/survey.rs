@@ -11,7 +11,10 @@ const OLDEST_NODES: usize = 5;
 /// The answers of the oldest nodes that store sessions, without this one.
 #[derive(Default)]
 pub(super) struct Poll {
+    /// The oldest first.
     pub(super) reports: Vec<NodeCredentials>,
+    /// The id of this node. Older nodes have lower ones.
+    pub(super) own: u64,
     /// Those that do not answer. Nodes with a program before 0.10.0 are in neither field.
     pub(super) silent: usize,
 }
@@ -55,9 +58,15 @@ pub(super) async fn of_oldest(host: &Host) -> Option<Poll> {
     let answers = host.credentials_of(others).await;
     Some(Poll {
         reports: answers
-            .values()
-            .filter_map(|json| serde_json::from_slice(json).ok())
+            .iter()
+            .filter_map(|(node, json)| {
+                Some(NodeCredentials {
+                    node: node.0,
+                    ..serde_json::from_slice(json).ok()?
+                })
+            })
             .collect(),
+        own: host.node().0,
         silent: asked - answers.len(),
     })
 }

@@ -138,3 +138,23 @@ async fn a_key_store_and_a_sink_that_fail_are_logged_with_the_cause_and_counted(
         .await;
     }
 }
+
+#[tokio::test]
+async fn of_two_nodes_with_different_cluster_secrets_only_the_older_one_is_ready() {
+    let cluster = dev()
+        .with_nodes(2)
+        .with_setting("secrets.cluster_secret=own-secret");
+    let (files, port) = (
+        [0, 1].map(|node| of_node(&cluster, node, "own-secret")),
+        cluster.port,
+    );
+    for (file, digit) in files.iter().zip(["0", "1"]) {
+        write(file, &digit.repeat(64));
+    }
+    let (cluster, ()) = tokio::join!(cluster.start(), async {
+        until_reasons(port, json!([])).await;
+        until_reasons(port + 1, json!(["cluster-secret"])).await;
+        write(&files[1], &read(&files[0]));
+    });
+    until_reasons(cluster.port + 1, json!([])).await;
+}
