@@ -70,6 +70,7 @@ pub(super) mod repository {
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::process::Command;
 
 use repository::{files, is_test, members, name, none, read, root};
 
@@ -94,14 +95,24 @@ fn every_file_says_what_it_is_for_and_is_short() {
     none("files", &broken);
 }
 
-/// The files and folders at the top of the repository, without hidden ones. Others were probably left by a tool.
+/// The files and folders that git has at the top of the repository, without hidden ones. Others were probably committed
+/// by mistake. A user's own files do not count.
 #[test]
 fn the_top_level_has_only_known_entries() {
     let ours = "ARCHITECTURE.md CONTRIBUTING.md Cargo.lock Cargo.toml LICENSE-APACHE LICENSE-MIT Makefile README.md SECURITY.md \
-        benches chaos-tests deploy docs gateway node raft rust-toolchain.toml storage target";
+        benches chaos-tests deploy docs gateway node raft rust-toolchain.toml storage";
     let ours: BTreeSet<&str> = ours.split_whitespace().collect();
-    let entries = std::fs::read_dir(root()).unwrap();
-    let names = entries.map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned());
+    // Outside a clone, nothing can be committed, and the list is empty.
+    let listed = Command::new("git")
+        .args(["ls-files", "-z"])
+        .current_dir(root())
+        .output()
+        .unwrap();
+    let listed = String::from_utf8(listed.stdout).unwrap();
+    let paths = listed.split_terminator('\0');
+    let names = paths
+        .filter_map(|path| path.split('/').next())
+        .map(str::to_owned);
     let foreign: Vec<String> = names
         .filter(|name| !name.starts_with('.') && !ours.contains(name.as_str()))
         .collect();

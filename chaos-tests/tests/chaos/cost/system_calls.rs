@@ -109,13 +109,15 @@ pub(super) async fn measure() -> BTreeMap<String, Calls> {
 
 /// Creates a program that runs `pspd` under `strace`, which writes to the file `record`. It has the process id of
 /// `pspd`, so that signals reach the node.
+///
+/// `prctl` is skipped: with it the node closes its memory to debuggers, and only root's `strace` could read requests.
 fn traced(folder: &Path, record: &Path) -> String {
     let may_trace = run("strace", &["-D", "-o", "/dev/null", "true"]);
     may_trace.expect("strace is installed (`.ci/setup test` does it) and permitted");
     let program = folder.join("traced");
     let text = format!(
         "#!/bin/sh\n\
-        exec strace -D -f --seccomp-bpf -y -s 32 -o '{}' -e 'trace=!{IGNORED_CALLS}' -e inject=fsync,fdatasync:retval=0 '{PSPD}' \"$@\"\n",
+        exec strace -D -f --seccomp-bpf -y -s 32 -o '{}' -e 'trace=!{IGNORED_CALLS}' -e inject=fsync,fdatasync,prctl:retval=0 '{PSPD}' \"$@\"\n",
         record.display()
     );
     std::fs::write(&program, text).expect("the folder is ours");
