@@ -237,6 +237,8 @@ mod tests {
             opens(format!("{newest} 0.10.0")).is_ok(),
             newest.draft().is_none()
         );
+        assert!(opens("15 0.10.0, draft 12".to_owned()).is_err());
+        assert_eq!(opens("15 0.10.0, draft 13".to_owned()), Ok(()));
         assert_eq!(opens("14 0.9.0".to_owned()), Ok(()));
         assert_eq!(opens(format!("{newest} later than 0.9.0")), Ok(()));
         let format = Arc::new(ClusterFormat::open(Arc::new(disk.clone())));

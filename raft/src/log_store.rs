@@ -117,8 +117,13 @@ impl RaftLogReader<TypeConfig> for LogStore {
         let (from, end) = self.bounds(&range);
         let part: std::vec::IntoIter<Entry> = Vec::new().into_iter();
         let state = (self.clone(), from, end, part);
-        let entries = stream::unfold(state, |(store, mut from, end, mut part)| async move {
+        let first = from;
+        let entries = stream::unfold(state, move |(store, mut from, end, mut part)| async move {
             if part.len() == 0 && from < end {
+                // openraft collects the whole range before it applies an entry, which must not hold up the thread.
+                if from > first {
+                    tokio::task::yield_now().await;
+                }
                 match store.read(from, end, READ_BYTES) {
                     Ok(entries) if entries.is_empty() => {
                         let error = io::Error::other(format!("entry {from} is missing"));

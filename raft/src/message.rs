@@ -6,7 +6,7 @@
 //! copy. The transport bounds the size of what a peer sends. Bytes that cannot be decoded are an error, never a panic.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use openraft::raft::{StreamAppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{AppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::types::{
@@ -255,10 +255,8 @@ pub(crate) fn decode_payload(bytes: Bytes) -> Decoded<Payload> {
 
 /// The commit index of an append, unless it belongs to a later leadership than the append.
 ///
-/// openraft reads the commit index after it has checked that a stream's leader still leads (its issue 2245). A node
-/// that is deposed and elected again between the two would make a follower commit entries that were replaced meanwhile.
-/// A leader commits only entries of its own leadership, so the log id shows this. The receiver checks too, because
-/// older versions send such appends.
+/// Nodes before 0.10.0 send such appends (openraft's issue 2245), and a follower would commit entries that were replaced
+/// meanwhile. A leader commits only entries of its own leadership, so the log id shows this.
 fn own_commit(vote: &Vote, commit: Option<LogId>) -> Option<LogId> {
     commit.filter(|commit| commit.leader_id <= vote.leader_id)
 }
@@ -277,8 +275,7 @@ pub(crate) fn encode_append(request: &AppendRequest) -> Bytes {
     let mut writer = Writer::new(bytes + 80);
     writer.vote(&request.vote);
     writer.option(request.prev_log_id.as_ref(), Writer::log_id);
-    let commit = own_commit(&request.vote, request.leader_commit);
-    writer.option(commit.as_ref(), Writer::log_id);
+    writer.option(request.leader_commit.as_ref(), Writer::log_id);
     writer.count(request.entries.len());
     for (entry, payload) in request.entries.iter().zip(payloads) {
         writer.log_id(&entry.log_id);
@@ -309,7 +306,7 @@ pub(crate) fn decode_append(bytes: Bytes) -> Decoded<AppendRequest> {
     })
 }
 
-/// Encodes a follower's answer to an append.
+/// Encodes a follower's answer to an append. A conflict has no hint, because released nodes would refuse it.
 pub(crate) fn encode_appended(result: &AppendResult) -> Bytes {
     let mut writer = Writer::new(32);
     match result {
@@ -317,11 +314,11 @@ pub(crate) fn encode_appended(result: &AppendResult) -> Bytes {
             writer.byte(0);
             writer.option(matching.as_ref(), Writer::log_id);
         }
-        Err(StreamAppendError::Conflict(id)) => {
+        Err(AppendError::Conflict { log_id: id, .. }) => {
             writer.byte(1);
             writer.log_id(id);
         }
-        Err(StreamAppendError::HigherVote(vote)) => {
+        Err(AppendError::HigherVote(vote)) => {
             writer.byte(2);
             writer.vote(vote);
         }
@@ -334,28 +331,57 @@ pub(crate) fn decode_appended(bytes: Bytes) -> Decoded<AppendResult> {
     let mut reader = Reader::new(bytes)?;
     let result = match reader.byte()? {
         0 => Ok(reader.option(Reader::log_id)?),
-        1 => Err(StreamAppendError::Conflict(reader.log_id()?)),
-        2 => Err(StreamAppendError::HigherVote(reader.vote()?)),
+        1 => Err(AppendError::Conflict {
+            log_id: reader.log_id()?,
+            hint: None,
+        }),
+        2 => Err(AppendError::HigherVote(reader.vote()?)),
         _ => return Err(BadMessage),
     };
     reader.end()?;
     Ok(result)
 }
 
+/// How a request for a vote says that a leader has transferred its leadership to the candidate.
+#[derive(Clone, Copy)]
+pub(crate) enum TransferProof {
+    /// It has that leader's vote. Nodes before 0.11.0 refuse this.
+    Vote,
+    /// It only says so.
+    Flag,
+}
+
 /// Encodes a candidate's request for a vote.
-pub(crate) fn encode_vote_request(request: &VoteRequest<TypeConfig>) -> Bytes {
-    let mut writer = Writer::new(48);
+pub(crate) fn encode_vote_request(
+    request: &VoteRequest<TypeConfig>,
+    proof: TransferProof,
+) -> Bytes {
+    let mut writer = Writer::new(64);
     writer.vote(&request.vote);
     writer.option(request.last_log_id.as_ref(), Writer::log_id);
-    writer.byte(u8::from(request.leadership_transfer));
+    match (&request.leadership_transfer_from, proof) {
+        (None, _) => writer.byte(0),
+        (Some(_), TransferProof::Flag) => writer.byte(1),
+        (Some(from), TransferProof::Vote) => {
+            writer.byte(2);
+            writer.vote(from);
+        }
+    }
     writer.finish()
 }
 
-/// Reads what [`encode_vote_request`] wrote.
-pub(crate) fn decode_vote_request(bytes: Bytes) -> Decoded<VoteRequest<TypeConfig>> {
+/// Reads what [`encode_vote_request`] wrote. A transfer that names no leader counts as one by the leader in `own`, the
+/// receiver's vote, if that is of an earlier term.
+pub(crate) fn decode_vote_request(bytes: Bytes, own: Vote) -> Decoded<VoteRequest<TypeConfig>> {
     let mut reader = Reader::new(bytes)?;
-    let mut request = VoteRequest::new(reader.vote()?, reader.option(Reader::log_id)?);
-    request.leadership_transfer = reader.flag()?;
+    let mut request =
+        VoteRequest::<TypeConfig>::new(reader.vote()?, reader.option(Reader::log_id)?);
+    request.leadership_transfer_from = match reader.byte()? {
+        0 => None,
+        1 => (own.leader_id.term < request.vote.leader_id.term).then_some(own),
+        2 => Some(reader.vote()?),
+        _ => return Err(BadMessage),
+    };
     reader.end()?;
     Ok(request)
 }

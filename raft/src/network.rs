@@ -31,12 +31,13 @@ use model::id::{GroupId, NodeId};
 use openraft::error::{NetworkError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesResponse, SnapshotResponse, StreamAppendError, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendError, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use tokio::time::{Instant, sleep_until};
 
 use crate::acks::AckTimes;
+use crate::message::TransferProof;
 use crate::progress::Progress;
 use crate::snapshot::{self, Snapshot, SnapshotData, SnapshotOffer};
 use crate::transport::{Call, CallError, Kind, Lane, Peer, ReplyFuture, StreamOpen, Transport};
@@ -163,19 +164,34 @@ impl ReplicaClient {
         let body = (&mut sent.reply).await.map_err(|error| rpc_error(&error))?;
         let result = message::decode_appended(body).map_err(|error| bad(&error))?;
         // A follower whose log differs has accepted the leader all the same.
-        if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+        if !matches!(result, Err(AppendError::HigherVote(_))) {
             self.acks.record(sent.leader, self.peer.node().0, sent.at);
         }
         Ok(result)
     }
 
     /// Sends a vote, a pre-vote or a transfer of leadership, and returns the answer.
-    async fn ask(&self, kind: Kind, body: Bytes, option: &RPCOption) -> Result<Bytes, RpcError> {
+    async fn ask(&self, kind: Kind, body: Bytes, option: &RPCOption) -> Result<Bytes, CallError> {
         let call = self.call(Lane::Control, kind, body, option.hard_ttl());
-        self.peer
-            .call(call)
-            .await
-            .map_err(|error| rpc_error(&error))
+        self.peer.call(call).await
+    }
+
+    /// Asks for a vote or a pre-vote. A node that cannot read the proof of a transfer is asked again without it.
+    async fn ask_for_vote(
+        &self,
+        kind: Kind,
+        request: &VoteRequest<TypeConfig>,
+        option: &RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        let ask = |proof| self.ask(kind, message::encode_vote_request(request, proof), option);
+        let answer = match ask(TransferProof::Vote).await {
+            Err(CallError::Remote(remote)) if remote.code == kinds::BAD_MESSAGE => {
+                ask(TransferProof::Flag).await
+            }
+            answer => answer,
+        };
+        let answer = answer.map_err(|error| rpc_error(&error))?;
+        message::decode_vote_response(answer).map_err(|error| bad(&error))
     }
 }
 
@@ -327,14 +343,9 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
         &mut self,
         request: AppendRequest,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult, RpcError> {
         let mut sent = self.send(&request, false, &option)?;
-        let result = self.result(&mut sent).await?;
-        Ok(match result {
-            Ok(matching) => AppendEntriesResponse::PartialSuccess(matching),
-            Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-        })
+        self.result(&mut sent).await
     }
 
     fn stream_append<'s, S>(
@@ -369,9 +380,7 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let body = message::encode_vote_request(&request);
-        let answer = self.ask(kinds::VOTE, body, &option).await?;
-        message::decode_vote_response(answer).map_err(|error| bad(&error))
+        self.ask_for_vote(kinds::VOTE, &request, &option).await
     }
 
     async fn pre_vote(
@@ -379,9 +388,7 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let body = message::encode_vote_request(&request);
-        let answer = self.ask(kinds::PRE_VOTE, body, &option).await?;
-        message::decode_vote_response(answer).map_err(|error| bad(&error))
+        self.ask_for_vote(kinds::PRE_VOTE, &request, &option).await
     }
 
     async fn full_snapshot(
@@ -408,7 +415,9 @@ impl RaftNetworkV2<TypeConfig> for ReplicaClient {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let body = message::encode_transfer(&request);
-        self.ask(kinds::TRANSFER, body, &option).await?;
+        self.ask(kinds::TRANSFER, body, &option)
+            .await
+            .map_err(|error| rpc_error(&error))?;
         Ok(Ok(()))
     }
 }

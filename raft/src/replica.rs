@@ -29,7 +29,7 @@ use crate::log_time::{LogTime, NodeClocks};
 use crate::progress::Progress;
 use crate::sleep::SleepWatch;
 use crate::timing::RaftTimers;
-use crate::types::{LeaderId, LogId};
+use crate::types::{LeaderId, LogId, Vote};
 use crate::watch;
 
 /// Maximum number of probes that are remembered until their index is applied. A probe asks the leader for its read
@@ -95,8 +95,6 @@ pub(crate) struct Replica {
     /// The rounds in which a quorum confirms this leader for waiting reads.
     rounds: Coalesce<(), Result<u64, ReadIndexError>>,
     freshness: Mutex<Freshness>,
-    /// The arrival time of the newest append that was accepted from the leader.
-    heard: Mutex<Option<Instant>>,
 }
 
 /// From these times, the age of the replica's view is computed.
@@ -120,7 +118,6 @@ impl Replica {
             requests: AtomicU64::new(0),
             rounds: Coalesce::default(),
             freshness: Mutex::default(),
-            heard: Mutex::default(),
         })
     }
 
@@ -168,6 +165,11 @@ impl Replica {
         metrics.current_term
     }
 
+    /// The newest leadership that this replica has accepted.
+    pub(crate) fn vote(&self) -> Vote {
+        self.parts.raft.metrics().borrow_watched().vote
+    }
+
     /// The voters of the group, as this replica knows them.
     pub(crate) fn voters(&self) -> Vec<NodeId> {
         let metrics = self.parts.raft.metrics();
@@ -182,7 +184,7 @@ impl Replica {
         let membership = metrics.membership_config.membership();
         membership
             .voter_ids()
-            .chain(membership.learner_ids())
+            .chain(membership.non_write_voter_ids())
             .map(NodeId)
             .collect()
     }
@@ -359,22 +361,8 @@ impl Replica {
         freshness.newest.map(|sent| sent.elapsed())
     }
 
-    /// Records that an append or heartbeat that arrived at `arrived` was accepted.
-    pub(crate) fn record_leader_contact(&self, arrived: Instant) {
-        let mut heard = self.heard.lock();
-        *heard = heard.max(Some(arrived));
-    }
-
-    /// Whether the leader was heard within half of its lease. Then no election can be due before the next shared
-    /// heartbeat (`host/heartbeat.rs`).
-    pub(crate) fn has_leader_contact(&self) -> bool {
-        let patience = self.parts.timers.lease() / 2;
-        self.heard.lock().is_some_and(|at| at.elapsed() < patience)
-    }
-
     /// Transfers leadership to `to`. From then on, this leader has no lease, and each read index needs the answers of a
-    /// quorum. Writes are refused until the new leader is known, or until openraft accepts them again after an election
-    /// timeout.
+    /// quorum. Writes are refused until the new leader is known. If the transfer fails, an election follows.
     pub(crate) async fn transfer_leadership(&self, to: NodeId) -> bool {
         self.offered.store(true, Ordering::Release);
         let trigger = self.parts.raft.trigger();

@@ -12,13 +12,10 @@ use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{Future, FutureExt, StreamExt};
 use model::id::NodeId;
-use openraft::entry::RaftEntry;
 use openraft::error::RaftError;
-use openraft::raft::AppendEntriesResponse;
 use parking_lot::Mutex;
 use storage::log::Admission;
 use tokio::sync::{Semaphore, mpsc};
-use tokio::time::Instant;
 
 use crate::fetch::{self, FetchRequest};
 use crate::handle::Raft;
@@ -102,10 +99,15 @@ impl ReplicaServer {
 
     /// Handles a candidate's request for a vote or a pre-vote.
     pub(crate) fn vote(&self, request: Request, reply: Reply, is_pre_vote: bool) {
-        let Ok(vote) = message::decode_vote_request(request.body) else {
+        let own = self.replica.vote();
+        let Ok(vote) = message::decode_vote_request(request.body, own) else {
             return reply.send(Err(RemoteError::code(kinds::BAD_MESSAGE)));
         };
-        let is_gated = self.replica.parts.vote_gate.is_closed() && !vote.leadership_transfer;
+        // A delayed transfer by an earlier leader does not release this replica from its promise to a later one.
+        let is_released = vote
+            .leadership_transfer_from
+            .is_some_and(|from| from.leader_id >= own.leader_id);
+        let is_gated = self.replica.parts.vote_gate.is_closed() && !is_released;
         if is_gated || self.replica.is_returning() {
             metrics::vote_withheld();
             return reply.send(Err(RemoteError::code(kinds::VOTE_GATE_CLOSED)));
@@ -202,18 +204,8 @@ fn not_ready<E: std::error::Error>(error: &RaftError<crate::types::TypeConfig, E
 }
 
 async fn handle_append(replica: Arc<Replica>, append: AppendRequest, reply: Reply) {
-    let arrived = Instant::now();
-    let previous = append.prev_log_id;
-    let last = append.entries.last().map(RaftEntry::log_id).or(previous);
     reply.send(match replica.parts.raft.append_entries(append).await {
-        Ok(answer) => {
-            if matches!(answer, AppendEntriesResponse::Success) {
-                replica.record_leader_contact(arrived);
-            }
-            Ok(message::encode_appended(
-                &answer.into_stream_result(previous, last),
-            ))
-        }
+        Ok(result) => Ok(message::encode_appended(&result)),
         Err(error) => Err(not_ready(&error)),
     });
 }

@@ -31,7 +31,7 @@ use crate::transport::{ByteStream, ByteStreamReader, ByteStreamWriter};
 use crate::types::{LeaderId, SnapshotMeta, TypeConfig, Vote};
 
 /// A snapshot and its files.
-pub(crate) type Snapshot = openraft::Snapshot<LeaderId, u64, (), SnapshotData>;
+pub(crate) type Snapshot = openraft::Snapshot<LeaderId, crate::types::Membership, SnapshotData>;
 
 /// How many bytes of a file are read and sent at once.
 const PIECE_BYTES: usize = 256 << 10;

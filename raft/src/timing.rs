@@ -26,8 +26,8 @@ pub struct RaftTimers {
 }
 
 impl RaftTimers {
-    /// The timers of shards, within a region. A failover takes about 450 to 600 ms. Heartbeats and timer checks cost
-    /// processor time also on an idle node; `host/heartbeat.rs` sends the heartbeats and avoids most of the checks.
+    /// The timers of shards, within a region. A failover takes about 450 to 600 ms. Heartbeats cost CPU
+    /// time also on an idle node, so `host/heartbeat.rs` sends those of all groups together.
     /// Heartbeats every 40 ms and election timeouts of 100 to 180 ms would fail over faster and cost more.
     pub const SHARD: Self = Self {
         heartbeat: Duration::from_millis(75),
@@ -63,6 +63,7 @@ pub(crate) fn config(
         cluster_name: name,
         // openraft uses this as the timeout of a heartbeat. `host/heartbeat.rs` decides when heartbeats are sent.
         heartbeat_interval: millis(pace.heartbeat_timeout),
+        enable_tick: false,
         election_timeout_min: millis(pace.election_min),
         election_timeout_max: millis(pace.election_max),
         // openraft only passes this on to `network`, which does not use it: a transfer watches its own progress.
@@ -75,13 +76,13 @@ pub(crate) fn config(
         max_in_snapshot_log_to_keep: 64,
         purge_batch_size: 64,
         api_channel_size: Some(4096),
-        api_batch_capacity: 256,
+        api_batch_capacity: Some(256),
         state_machine_channel_size: Some(256),
         enable_elect: may_elect,
         // Ends the leadership of a leader that reaches only a minority. At least twice the lease.
         quorum_loss_probe_interval: Some(millis(pace.election_max) * 2 + 40),
         enable_pre_vote: Some(true),
-        backoff: "10ms 20ms 40ms 80ms 160ms 200ms".to_owned(),
+        backoff: Some("10ms 20ms 40ms 80ms 160ms 200ms".to_owned()),
         allow_log_reversion: None,
         enable_leader_restore: Some(false),
         ..Config::default()
@@ -97,8 +98,7 @@ mod tests {
     fn both_configurations_are_valid() {
         for pace in [RaftTimers::SHARD, RaftTimers::META] {
             let config = config("test".to_owned(), &pace, true).unwrap();
-            // `host/heartbeat.rs` relies on this: the shared heartbeat timer notices a leader's silence before the
-            // lease ends.
+            // A lease survives one lost heartbeat.
             assert!(RaftTimers::SHARD.heartbeat < pace.lease() / 2);
             assert!(config.quorum_loss_probe_interval >= Some(config.election_timeout_max * 2));
         }

@@ -22,6 +22,8 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, ()>;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = crate::runtime::Runtime;
@@ -44,19 +46,19 @@ pub(crate) type LogId = openraft::LogId<LeaderId>;
 /// voted for it.
 pub(crate) type Vote = openraft::Vote<LeaderId>;
 /// The content of an entry: none, a change of membership, or an [`EncodedEntry`].
-pub(crate) type Payload = openraft::EntryPayload<EncodedEntry, u64, ()>;
+pub(crate) type Payload = openraft::EntryPayload<EncodedEntry, Membership>;
 /// One entry of a log.
 pub(crate) type Entry = openraft::Entry<LeaderId, Payload>;
 /// Voters and learners.
 pub(crate) type Membership = openraft::Membership<u64, ()>;
 /// A membership and the entry that made it.
-pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, ()>;
+pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
 /// The last entry and the membership in a snapshot.
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, ()>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
 /// Entries for a follower.
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
 /// A follower's answer to them.
-pub(crate) type AppendResult = openraft::raft::StreamAppendResult<TypeConfig>;
+pub(crate) type AppendResult = openraft::raft::AppendResult<TypeConfig>;
 /// The result of a proposal.
 pub(crate) type WriteResult = openraft::raft::ClientWriteResult<TypeConfig>;
 

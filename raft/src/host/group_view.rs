@@ -24,7 +24,11 @@ pub(super) fn view(peers: &PeerTable, replica: &Replica) -> GroupView {
     let last = metrics.last_log_index.unwrap_or(0);
     // A learner that returns to a node may vote only once it has the entry that added it (`departure/`).
     let added = metrics.membership_config.log_id().map_or(0, |id| id.index);
-    let is_learner = |node: u64| membership.learner_ids().any(|learner| learner == node);
+    let is_learner = |node: u64| {
+        membership
+            .non_write_voter_ids()
+            .any(|learner| learner == node)
+    };
     let near = |node: u64, matched: u64| {
         matched.saturating_add(MAX_LAG) >= last && (matched >= added || !is_learner(node))
     };
@@ -42,7 +46,7 @@ pub(super) fn view(peers: &PeerTable, replica: &Replica) -> GroupView {
     GroupView {
         group: replica.parts.group,
         voters: membership.voter_ids().map(NodeId).collect(),
-        learners: membership.learner_ids().map(NodeId).collect(),
+        learners: membership.non_write_voter_ids().map(NodeId).collect(),
         caught_up,
         answering,
         stable: committed && configs.len() == 1,

@@ -1,16 +1,7 @@
 //! One timer for the heartbeats of all replicas of a process, in place of a timer in each replica.
 //!
-//! openraft wakes each replica five times in a heartbeat interval to check its timers. On an idle node, these checks
-//! took most of the processor time. They are needed only where an election may be due. So:
-//!
-//! - A leader does not run openraft's timers. This module sends the heartbeats of all groups together, so that they
-//!   share packets.
-//! - Neither does a replica that has heard from its leader within the last half of the lease.
-//! - All other replicas run openraft's timers, which decide when they campaign.
-//!
-//! Invariant: a replica that has not heard from a leader for its whole lease runs its timers. The interval of this
-//! timer is shorter than half of the lease (tested in `timing.rs`), so it notices the silence in time. A failover takes
-//! no longer than with all timers on.
+//! The heartbeats of all groups leave together, so that they share packets and wake an idle node once. openraft's own
+//! heartbeat timer is off (`timing.rs`); its election timers are not affected.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,11 +47,6 @@ impl Heartbeats {
             for opened in self.replicas.open_replicas() {
                 let replica = &opened.replica;
                 let leads = replica.role().leader == Some(self.node.me);
-                replica
-                    .parts
-                    .raft
-                    .runtime_config()
-                    .tick(!leads && !replica.has_leader_contact());
                 let intervals = intervals_per_heartbeat(replica.parts.timers.heartbeat, interval);
                 if leads && count.is_multiple_of(intervals) {
                     heartbeat(replica);

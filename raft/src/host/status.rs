@@ -275,7 +275,7 @@ fn group_status(opened: &OpenReplica) -> GroupStatus {
         .voter_ids()
         .map(|node| replica_status(node, "voter"));
     let learners = membership
-        .learner_ids()
+        .non_write_voter_ids()
         .map(|node| replica_status(node, "learner"));
     GroupStatus {
         group: replica.parts.group.to_string(),

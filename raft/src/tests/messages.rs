@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use openraft::raft::{StreamAppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{AppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
 
 use crate::message::{self, BadMessage};
 use crate::types::{
@@ -64,7 +64,7 @@ fn all() -> Vec<(&'static str, Bytes, Reads)> {
     }
     let (vote, last) = (vote(), Some(log_id(7, 2, 43)));
     let mut asks = VoteRequest::new(vote, last);
-    asks.leadership_transfer = true;
+    asks.leadership_transfer_from = Some(vote);
     vec![
         (
             "append",
@@ -78,18 +78,21 @@ fn all() -> Vec<(&'static str, Bytes, Reads)> {
         ),
         (
             "conflict",
-            message::encode_appended(&Err(StreamAppendError::Conflict(log_id(6, 1, 40)))),
+            message::encode_appended(&Err(AppendError::Conflict {
+                log_id: log_id(6, 1, 40),
+                hint: None,
+            })),
             reads(message::decode_appended),
         ),
         (
             "higher vote",
-            message::encode_appended(&Err(StreamAppendError::HigherVote(vote))),
+            message::encode_appended(&Err(AppendError::HigherVote(vote))),
             reads(message::decode_appended),
         ),
         (
             "vote request",
-            message::encode_vote_request(&asks),
-            reads(message::decode_vote_request),
+            message::encode_vote_request(&asks, message::TransferProof::Flag),
+            reads(|bytes| message::decode_vote_request(bytes, self::vote())),
         ),
         (
             "vote response",
@@ -199,4 +202,31 @@ fn an_entry_of_an_unknown_kind_is_an_error() {
     for bytes in [&b""[..], b"\x82", b"\xff\x00", b"\x81"] {
         assert!(message::decode_payload(Bytes::from_static(bytes)).is_err());
     }
+}
+
+#[test]
+fn a_transfer_names_its_leader_unless_it_comes_from_a_released_node() {
+    use message::TransferProof;
+    let (from, other) = (Vote::new_committed(7, 2), Vote::new_committed(7, 3));
+    let mut request = VoteRequest::<crate::types::TypeConfig>::new(Vote::new(8, 1), None);
+    request.leadership_transfer_from = Some(from);
+    let read = |proof, own| {
+        let bytes = message::encode_vote_request(&request, proof);
+        message::decode_vote_request(bytes, own)
+            .unwrap()
+            .leadership_transfer_from
+    };
+    assert_eq!(read(TransferProof::Vote, other), Some(from));
+    assert_eq!(read(TransferProof::Flag, from), Some(from));
+    assert_eq!(read(TransferProof::Flag, Vote::new_committed(8, 0)), None);
+    let bytes = message::encode_vote_request(&request, TransferProof::Vote);
+    assert!(hex::encode(bytes).ends_with("020700000000000000020000000000000001"));
+}
+
+#[test]
+fn the_commit_index_of_a_later_leadership_from_a_released_node_is_ignored() {
+    let mut request = append();
+    request.leader_commit = Some(log_id(9, 2, 43));
+    let read = message::decode_append(message::encode_append(&request)).unwrap();
+    assert_eq!(read.leader_commit, None);
 }

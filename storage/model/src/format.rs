@@ -12,7 +12,8 @@
 //! | 12 | pspd 0.7.0 | targets of groups, draining nodes, join tokens for several nodes |
 //! | 13 | pspd 0.8.0 | periods of plans, stored invoices, exact spending caps |
 //! | 14 | pspd 0.9.0 | ledgers in backups, events for the usage sink, outages, keys as seats, late session limits |
-//! | 15 | pspd 0.10.0, not released | regions' numbers of replicas, outages in invoices, former sessions of names, writes of equal content, tags of creating keys, locks and site tables, lists of versions, ranks for trimming, entropy tables, splits of shards |
+//! | 15 | pspd 0.10.0 | regions' numbers of replicas, outages in invoices, former sessions of names, writes of equal content, tags of creating keys, locks and site tables, lists of versions, ranks for trimming, entropy tables, splits of shards |
+//! | 16 | pspd 0.11.0, not released | webhook endpoints that are disabled or ask for a pause |
 //!
 //! The constants of [`Format`] describe the changes since format 8.
 //!
@@ -33,7 +34,10 @@ use crate::state::{self, Key, StateError, StateRead, StateWrite};
 const BEFORE_ENTRIES: u16 = 5;
 
 /// The number of the draft of [`Format::NEWEST`]. A release sets it to `None`.
-pub const DRAFT: Option<u16> = Some(13);
+pub const DRAFT: Option<u16> = Some(1);
+
+/// The draft that release 0.10.0 names for its format, in folders, backups and greetings.
+const DRAFT_OF_FORMAT_15: u16 = 13;
 
 /// The number of a format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -43,7 +47,7 @@ impl Format {
     /// The oldest format that this program reads and writes.
     pub const OLDEST: Self = Self(6);
     /// The newest format that this program reads and writes.
-    pub const NEWEST: Self = Self(15);
+    pub const NEWEST: Self = Self(16);
     /// The first format that counts the bytes of older versions and deleted sessions ([`Key::RetainedBytes`]), and in
     /// which plans may limit stored bytes.
     pub const RETAINED_BYTES: Self = Self(8);
@@ -121,11 +125,20 @@ impl Format {
     pub const TRACES: Self = Self(15);
     /// Shards can be split.
     pub const SPLITS: Self = Self(15);
+    /// A webhook endpoint can ask for a pause, or say that it is gone.
+    pub const WEBHOOK_HOLDS: Self = Self(16);
 
-    /// The draft of this format that this program writes; `None` if the format is released.
+    /// The draft that this program names with this format; `None` if the format is released.
+    ///
+    /// Format 15 is final, but keeps the draft that its release names. So that release still opens what this program
+    /// writes in format 15, and an upgrade can be rolled back.
     #[must_use]
     pub fn draft(self) -> Option<u16> {
-        DRAFT.filter(|_| self == Self::NEWEST)
+        match self {
+            Self(15) => Some(DRAFT_OF_FORMAT_15),
+            Self::NEWEST => DRAFT,
+            _ => None,
+        }
     }
 
     /// The format's number in log entries, in their field `apply_version`.
@@ -176,6 +189,6 @@ mod tests {
     fn entries_of_the_first_released_program_name_format_six() {
         assert_eq!(Format::of_apply_version(1), Format(6));
         assert_eq!(Format(6).apply_version(), 1);
-        assert_eq!(Format::NEWEST.apply_version(), 10);
+        assert_eq!(Format::NEWEST.apply_version(), 11);
     }
 }

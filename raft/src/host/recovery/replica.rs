@@ -49,7 +49,7 @@ impl<'a> Found<'a> {
     pub(super) fn is_alone(&self, me: NodeId) -> bool {
         let alone = BTreeSet::from([me.0]);
         self.membership.get_joint_config().as_slice() == [alone]
-            && self.membership.learner_ids().next().is_none()
+            && self.membership.non_write_voter_ids().next().is_none()
     }
 
     pub(super) fn report(&self) -> ReplicaReport {
@@ -58,7 +58,11 @@ impl<'a> Found<'a> {
             ReplicaRole::Missing
         } else if self.membership.voter_ids().any(|node| node == me.0) {
             ReplicaRole::Voter
-        } else if self.membership.learner_ids().any(|node| node == me.0) {
+        } else if self
+            .membership
+            .non_write_voter_ids()
+            .any(|node| node == me.0)
+        {
             ReplicaRole::Learner
         } else {
             ReplicaRole::Former
