@@ -10,19 +10,21 @@ from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from threading import Thread
-from time import time_ns
+from time import monotonic, time_ns
 from typing import Any
+from unittest.mock import patch
 from urllib.error import HTTPError
 from urllib.request import Request
 
 import pytest
-from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
+from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest, ExportTraceServiceResponse
 from opentelemetry.proto.trace.v1.trace_pb2 import Span
 
 from live import fetch, free_ports, running, until
 
 NAME, VALUE, TOKEN = "private-name", "private-value", "cHJpdmF0ZQ=="
 COOKIES = [{"name": "sid", "value": VALUE, "domain": "private.example", "path": "/"}]
+HEADER_LIST = f"team=a,Authorization=Basic%20{TOKEN}"
 CALLER = bytes.fromhex("00f067aa0ba902b7")
 
 
@@ -40,6 +42,8 @@ class Traced:
 
     dev: Any = None
     status: int = 200
+    response: bytes = b""
+    arrivals: list[float] = field(default_factory=list)
     bodies: list[bytes] = field(default_factory=list)
 
     def steps(self) -> Iterator[Step]:
@@ -69,7 +73,8 @@ class Traced:
 
 
 @contextmanager
-def cluster(folder: Path, *options: str) -> Iterator[Traced]:
+def cluster(folder: Path, *options: str, header_line: str | None = f"Authorization: Basic {TOKEN}") -> Iterator[Traced]:
+    """Without `header_line`, only OpenTelemetry's variables name the receiver and its headers."""
     traced = Traced()
 
     class Receiver(BaseHTTPRequestHandler):
@@ -79,19 +84,25 @@ def cluster(folder: Path, *options: str) -> Iterator[Traced]:
             status = traced.status if sent == ("/v1/traces", "application/x-protobuf", f"Basic {TOKEN}") else 400
             if status == 200:
                 traced.bodies.append(body)
+            traced.arrivals.append(monotonic())
             self.send_response(status)
+            self.send_header("Retry-After", "2")
             self.end_headers()
+            self.wfile.write(traced.response)
 
     data, headers = folder / "cluster", folder / "headers"
     headers.touch(0o600)
-    headers.write_text(f"Authorization: Basic {TOKEN}\r\n")
+    headers.write_text(f"{header_line}\r\n")
     with ThreadingHTTPServer(("127.0.0.1", 0), Receiver) as receiver:
         Thread(target=receiver.serve_forever, daemon=True).start()
-        settings = [
-            f"--set=traces.endpoint=http://127.0.0.1:{receiver.server_port}",
-            f"--set=secrets.traces_headers={headers}",
-        ]
-        with running([os.environ["PSPD"], "dev", f"--data={data}", f"--port={free_ports()}", *settings, *options]):
+        url = f"http://127.0.0.1:{receiver.server_port}"
+        command = [os.environ["PSPD"], "dev", f"--data={data}", f"--port={free_ports()}", *options]
+        variables = {}
+        if header_line:
+            command += [f"--set=traces.endpoint={url}", f"--set=secrets.traces_headers={headers}"]
+        else:
+            variables = {"OTEL_EXPORTER_OTLP_ENDPOINT": url, "OTEL_EXPORTER_OTLP_TRACES_HEADERS": HEADER_LIST}
+        with patch.dict(os.environ, variables), running(command):
             assert until((data / "dev.json").exists), "the cluster does not start"
             check = [os.environ["PSPD"], "cluster", "status", "--check", f"--data={data}"]
             assert until(lambda: subprocess.run(check, capture_output=True, timeout=60).returncode == 0)
@@ -142,9 +153,46 @@ def test_a_trace_crosses_regions_and_a_failing_receiver_fails_no_request(tmp_pat
         fetch(f"{traced.dev['nodes'][0]['http']}/health")
         assert until(lambda: any(not it.span.parent_span_id for it in traced.steps())), "no trace of its own"
 
-        traced.status = 503
+        traced.status = 500
         traced.call(0, "PUT")
         metrics, log = f"{traced.dev['nodes'][0]['admin']}/metrics", tmp_path / "cluster/node-0/pspd.log"
-        assert until(lambda: "the receiver has answered 503" in log.read_text())
+        assert until(lambda: "the receiver has answered 500" in log.read_text())
         assert b'psp_trace_spans_total{outcome="dropped"} 0\n' not in fetch(metrics)
         assert b'psp_trace_spans_total{outcome="dropped"}' in fetch(metrics)
+
+
+def test_a_list_of_headers_is_sent_from_a_system_without_authorities(tmp_path: Path) -> None:
+    without = patch.dict(os.environ, SSL_CERT_FILE=os.devnull, SSL_CERT_DIR=str(tmp_path / "none"))
+    with without, cluster(tmp_path, "--nodes=1", header_line=HEADER_LIST) as traced:
+        trace = traced.call(0, "PUT")
+        assert until(lambda: bool(traced.of(trace)))
+
+
+def test_the_usual_variables_are_enough(tmp_path: Path) -> None:
+    variables = {
+        "OTEL_SERVICE_NAME": "logins",
+        "OTEL_RESOURCE_ATTRIBUTES": "service.name=other,stage=a%2Cb",
+        "OTEL_TRACES_SAMPLER": "parentbased_traceidratio",
+        "OTEL_TRACES_SAMPLER_ARG": "1.0",
+        "OTEL_EXPORTER_OTLP_TIMEOUT": "soon",
+    }
+    with patch.dict(os.environ, variables), cluster(tmp_path, "--nodes=1", header_line=None) as traced:
+        fetch(f"{traced.dev['nodes'][0]['http']}/health")
+        assert until(lambda: bool(traced.bodies))
+        assert {(it.attributes["service.name"], it.attributes["stage"]) for it in traced.steps()} == {("logins", "a,b")}
+        assert "OTEL_EXPORTER_OTLP_TIMEOUT is ignored" in (tmp_path / "cluster/node-0/pspd.log").read_text()
+
+
+def test_a_throttled_batch_is_sent_again_later_and_rejected_spans_are_counted(tmp_path: Path) -> None:
+    with cluster(tmp_path, "--nodes=1", "--set=traces.one_in=0") as traced:
+        traced.status = 429
+        trace = traced.call(0, "PUT")
+        assert until(lambda: bool(traced.arrivals))
+        traced.response = ExportTraceServiceResponse(partial_success={"rejected_spans": 1}).SerializeToString()
+        traced.status = 200
+        traced.call(0, "PUT")
+        assert until(lambda: len(traced.arrivals) > 1)
+        assert traced.arrivals[1] - traced.arrivals[0] >= 2
+        assert traced.of(trace)
+        metrics = f"{traced.dev['nodes'][0]['admin']}/metrics"
+        assert until(lambda: f'{{outcome="dropped"}} {len(traced.bodies)}\n'.encode() in fetch(metrics))

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use environment::clock::SystemClock;
 use environment::exit::{Exit, OrProblem as _, Problem};
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use reqwest::{Client, ClientBuilder, RequestBuilder, Response, redirect};
 
 /// Time limit for one request, up to the head of its answer.
@@ -35,4 +36,14 @@ pub(crate) async fn send(
     }
     let request = request.header(CONTENT_TYPE, content_type).body(body);
     request.send().await.map_err(reqwest::Error::without_url)
+}
+
+/// The pause that a response asks for, in seconds or by a date.
+pub(crate) fn retry_after(response: &Response) -> Option<Duration> {
+    let text = response.headers().get(RETRY_AFTER)?.to_str().ok()?.trim();
+    text.parse().ok().map(Duration::from_secs).or_else(|| {
+        let end = httpdate::parse_http_date(text).ok()?;
+        end.duration_since(std::time::UNIX_EPOCH + SystemClock::since_1970())
+            .ok()
+    })
 }

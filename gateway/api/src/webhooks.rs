@@ -30,8 +30,11 @@ pub struct Webhook {
     /// When it was registered.
     #[schema(format = DateTime)]
     pub created: String,
-    /// Whether its events are only queued. An endpoint from a backup is paused until it is resumed.
+    /// Whether its events are only queued. An endpoint that is disabled, or from a backup, is paused until it is resumed.
     pub paused: bool,
+    /// Whether it is paused because it has responded with 410.
+    #[serde(default)]
+    pub disabled: bool,
     /// What has become of its events.
     pub counts: WebhookCounts,
 }

@@ -328,7 +328,7 @@ pub const ROUTES: &[Route] = rows! {
         testWebhook "Queues a test event for a webhook endpoint.".console(Free).since(Format::WEBHOOKS)
         .parameters(&[IDEMPOTENCY]).answer(202, json::<WebhookTest>, &[]);
     POST "/api/v2/webhooks/{webhook}/resume" MANAGE_TENANT Control plain!(webhooks::resume),
-        resumeWebhook "Resumes a webhook endpoint that a restore has paused.".console(Free).since(Format::WEBHOOKS)
+        resumeWebhook "Resumes a webhook endpoint that a restore has paused or a 410 has disabled.".console(Free).since(Format::WEBHOOKS)
         .ok(json::<Webhook>);
     GET "/api/v2/webhooks/{webhook}/deliveries" MANAGE_TENANT Control plain!(webhooks::deliveries),
         listDeliveries "Lists the last and the next deliveries of a webhook endpoint.".console(Free).since(Format::WEBHOOKS)

@@ -207,7 +207,7 @@ pub(super) async fn resume(call: Call) -> Result<Response, ApiError> {
     if shown.paused {
         let (admin, step) = (call.audited_admin()?, WebhookStep::Resume(endpoint.id));
         grant(&call, &admin, &webhooks, "webhook.resume", &shown.id, step).await?;
-        shown.paused = false;
+        (shown.paused, shown.disabled) = (false, false);
     }
     send_json(&call, StatusCode::OK, &shown).await
 }

@@ -17,6 +17,7 @@ pub(crate) fn endpoint(endpoint: &Endpoint, queue: &Queue, url: String) -> Webho
             .collect(),
         created: format_date(endpoint.created),
         paused: endpoint.is_paused,
+        disabled: queue.is_gone,
         counts: counts(queue),
     }
 }

@@ -255,8 +255,8 @@ impl Node {
         self.service.close();
         self.tasks.end().await;
         close_groups(&self.host, config).await;
-        if let Some(mut exporter) = self.traces {
-            drop(timeout(LAST_SPANS_TIMEOUT, exporter.export()).await);
+        if let Some(exporter) = self.traces {
+            drop(timeout(LAST_SPANS_TIMEOUT, exporter.finish()).await);
         }
         tracing::info!(took = ?began.elapsed(), "node stopped");
     }

@@ -3,11 +3,13 @@
 //! The numbers of the fields are those of `trace.proto`, `resource.proto` and `common.proto`. A library would need a code
 //! generator for these seven messages; `deploy/monitoring/test_traces.py` decodes them with the official one.
 
+use std::collections::BTreeMap;
+
 use spans::{Kind, SpanData, Value};
 use tokio::time::Instant;
 
 /// The attributes that all spans of a node share.
-pub(super) type Resource = Vec<(&'static str, String)>;
+pub(super) type Resource = BTreeMap<String, String>;
 
 /// Encodes spans. `unix_nanos` gives the wall clock's time of an instant.
 pub(super) fn encode(
@@ -27,6 +29,38 @@ pub(super) fn encode(
         .nested(1, &attributes)
         .nested(2, &scope_spans);
     Message::default().nested(1, &resource_spans).0
+}
+
+/// The number of spans that an `ExportTraceServiceResponse` rejects, and its message, if it has a `partial_success`.
+pub(super) fn partial_success(response: &[u8]) -> Option<(u64, String)> {
+    let partial = field(response, 1)?;
+    let rejected = field(partial, 1).and_then(|mut bytes| take_varint(&mut bytes));
+    let message = String::from_utf8_lossy(field(partial, 2).unwrap_or_default());
+    Some((rejected.unwrap_or(0), message.into_owned()))
+}
+
+/// The bytes of the field with this number.
+fn field(mut message: &[u8], number: u64) -> Option<&[u8]> {
+    loop {
+        let tag = take_varint(&mut message)?;
+        let length = match tag & 7 {
+            0 => message.iter().position(|byte| *byte < 0x80)? + 1,
+            1 => 8,
+            2 => usize::try_from(take_varint(&mut message)?).ok()?,
+            5 => 4,
+            _ => return None,
+        };
+        let value = message.split_off(..length)?;
+        if tag >> 3 == number {
+            return Some(value);
+        }
+    }
+}
+
+fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
+    let last = bytes.iter().take(10).position(|byte| *byte < 0x80)?;
+    let digits = bytes.split_off(..=last)?.iter().rev();
+    Some(digits.fold(0, |value, byte| value << 7 | u64::from(byte & 0x7f)))
 }
 
 fn span(data: &SpanData, unix_nanos: impl Fn(Instant) -> u64) -> Message {

@@ -8,7 +8,6 @@ use environment::exit::{Exit, OrProblem as _, Problem, chain};
 use environment::secrets::{read_bearer_token, read_token};
 use gateway::WebhookSigner;
 use http::StatusCode;
-use http::header::RETRY_AFTER;
 use model::time::Clock as _;
 use reqwest::{Client, Response};
 use secrecy::{ExposeSecret as _, SecretString};
@@ -107,9 +106,7 @@ fn send_error(answer: &Response) -> SendError {
         | StatusCode::PAYLOAD_TOO_LARGE
         | StatusCode::UNPROCESSABLE_ENTITY => SendError::Batch(answer.status()),
         status if status.is_server_error() || busy.contains(&status) => {
-            let wanted = answer.headers().get(RETRY_AFTER);
-            let wanted = wanted.and_then(|text| text.to_str().ok()?.trim().parse().ok());
-            SendError::Sink(wanted.map(Duration::from_secs))
+            SendError::Sink(event_client::retry_after(answer))
         }
         _ => SendError::Sink(None),
     }
@@ -124,7 +121,7 @@ mod tests {
         let answer = |status: u16, after: Option<&str>| {
             let mut answer = http::Response::builder().status(status);
             if let Some(after) = after {
-                answer = answer.header(RETRY_AFTER, after);
+                answer = answer.header("retry-after", after);
             }
             send_error(&Response::from(answer.body("").unwrap()))
         };

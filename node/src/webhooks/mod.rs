@@ -17,7 +17,7 @@ use environment::exit::Problem;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use gateway::WebhookSigner;
-use model::shard::webhooks::{Attempt, AttemptResult};
+use model::shard::webhooks::{Attempt, AttemptResult, Hold};
 use service::{DueEndpoint, EndpointKey, WebhookQueue};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -76,19 +76,24 @@ impl WebhookSender {
 
     /// Sends events to one endpoint, and records the results.
     async fn turn(&self, endpoint: DueEndpoint) -> EndpointKey {
-        let attempts = self.send(&endpoint).await;
-        if attempts.is_empty() || self.queue.record(endpoint.key, attempts).await.is_err() {
+        let (attempts, hold) = self.send(&endpoint).await;
+        let mut is_recorded =
+            !attempts.is_empty() && self.queue.record(endpoint.key, attempts).await.is_ok();
+        if let Some(hold) = hold {
+            is_recorded &= self.queue.hold(endpoint.key, hold).await.is_ok();
+        }
+        if !is_recorded {
             sleep(UNRECORDED_PAUSE).await;
         }
         endpoint.key
     }
 
     /// Stops early at an endpoint that is slow, unreachable or overloaded. Its other events stay due.
-    async fn send(&self, endpoint: &DueEndpoint) -> Vec<Attempt> {
+    async fn send(&self, endpoint: &DueEndpoint) -> (Vec<Attempt>, Option<Hold>) {
         let deliveries = self.queue.deliveries(endpoint).await;
         let (began, mut attempts) = (Instant::now(), Vec::new());
         let Ok(signer) = WebhookSigner::new(&endpoint.target.secret) else {
-            return attempts;
+            return (attempts, None);
         };
         for delivery in deliveries {
             let message = gateway::webhooks::message(
@@ -96,7 +101,7 @@ impl WebhookSender {
                 &delivery.event,
                 &delivery.details,
             );
-            let result = self
+            let (result, hold) = self
                 .client
                 .post(&endpoint.target.url, &signer, message)
                 .await;
@@ -111,10 +116,10 @@ impl WebhookSender {
                 result,
             });
             let takes_more = matches!(result, AttemptResult::Status(status) if !matches!(status, 429 | 502..=504));
-            if !takes_more || began.elapsed() > TURN_TIME {
-                break;
+            if hold.is_some() || !takes_more || began.elapsed() > TURN_TIME {
+                return (attempts, hold);
             }
         }
-        attempts
+        (attempts, None)
     }
 }

@@ -1,4 +1,4 @@
-//! Posts one signed event to a tenant's endpoint. Of the answer, only the status is read.
+//! Posts one signed event to a tenant's endpoint. Of the answer, only the status and `Retry-After` are read.
 
 use std::error::Error;
 
@@ -6,9 +6,9 @@ use environment::clock::SystemClock;
 use environment::exit::Problem;
 use gateway::WebhookSigner;
 use gateway::webhooks::Message;
-use model::shard::webhooks::AttemptResult;
+use model::shard::webhooks::{AttemptResult, Hold};
 use model::time::Clock as _;
-use reqwest::Client;
+use reqwest::{Client, StatusCode};
 use url::Url;
 
 use super::guard::{AddressGuard, Refusal};
@@ -35,12 +35,12 @@ impl GuardedClient {
         url: &str,
         signer: &WebhookSigner,
         message: Message,
-    ) -> AttemptResult {
+    ) -> (AttemptResult, Option<Hold>) {
         let Ok(url) = Url::parse(url) else {
-            return AttemptResult::NotResolved;
+            return (AttemptResult::NotResolved, None);
         };
         if let Err(refusal) = self.guard.check_literal(&url) {
-            return result_of(&refusal);
+            return (result_of(&refusal), None);
         }
         let signature = signer.headers_with_id(message.id, &message.body, SystemClock.now());
         match event_client::send(
@@ -51,9 +51,16 @@ impl GuardedClient {
         )
         .await
         {
-            Ok(answer) => AttemptResult::Status(answer.status().as_u16()),
-            Err(error) if error.is_timeout() => AttemptResult::Timeout,
-            Err(error) => result_of(&error),
+            Ok(answer) => {
+                let hold = match answer.status() {
+                    StatusCode::GONE => Some(Hold::Gone),
+                    status if status.is_success() => None,
+                    _ => event_client::retry_after(&answer).map(Hold::RetryAfter),
+                };
+                (AttemptResult::Status(answer.status().as_u16()), hold)
+            }
+            Err(error) if error.is_timeout() => (AttemptResult::Timeout, None),
+            Err(error) => (result_of(&error), None),
         }
     }
 }
@@ -93,7 +100,7 @@ mod tests {
     async fn post(client: &GuardedClient, url: &str) -> AttemptResult {
         let signer = WebhookSigner::new(&"A".repeat(32)).unwrap();
         let (id, body) = ("1".to_owned(), "{}".to_owned());
-        client.post(url, &signer, Message { id, body }).await
+        client.post(url, &signer, Message { id, body }).await.0
     }
 
     #[tokio::test]

@@ -95,7 +95,13 @@ fn print_endpoints(answer: &Value, output: Option<Output>) -> Result<(), Problem
         .into_iter()
         .map(|endpoint| {
             let (state, counts) = (
-                if endpoint.paused { "paused" } else { "active" },
+                if endpoint.disabled {
+                    "disabled"
+                } else if endpoint.paused {
+                    "paused"
+                } else {
+                    "active"
+                },
                 endpoint.counts,
             );
             cells![

@@ -11,10 +11,11 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join_all};
 use interface::Failure;
 use model::codec::Blob;
+use model::format::Format;
 use model::id::{SessionKey, TenantId};
 use model::shard::webhooks::{
-    Attempt, AttemptResult, Delivery, EndpointId, Place, Queue, SessionDetails, Subject, Target,
-    TenantWebhooks, WebhookEvent, WebhookStep, tenants_with_webhooks,
+    Attempt, AttemptResult, Delivery, EndpointId, Hold, Place, Queue, SessionDetails, Subject,
+    Target, TenantWebhooks, WebhookEvent, WebhookStep, tenants_with_webhooks,
 };
 use model::time::UnixMillis;
 
@@ -297,6 +298,28 @@ impl WebhookQueue {
                 .endpoints
                 .propose(key.tenant, WebhookStep::Record(key.endpoint, attempts));
             recorded.await.map_err(|error| error.into_failure(false))
+        })
+    }
+
+    /// Holds back the events of an endpoint, as it has asked. Before format 16, the usual delays apply instead.
+    ///
+    /// # Errors
+    /// If the log did not take it.
+    pub fn hold(&self, key: EndpointKey, hold: Hold) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            let failure = |error: TryError| error.into_failure(false);
+            if !self
+                .node
+                .writes_format(Format::WEBHOOK_HOLDS)
+                .map_err(failure)?
+            {
+                return Ok(());
+            }
+            let step = WebhookStep::Hold(key.endpoint, hold);
+            self.endpoints
+                .propose(key.tenant, step)
+                .await
+                .map_err(failure)
         })
     }
 }

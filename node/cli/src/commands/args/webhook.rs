@@ -38,7 +38,7 @@ pub(crate) enum WebhookCommand {
         #[arg(value_parser = endpoint_id)]
         id: EndpointId,
     },
-    /// Resume an endpoint that a restore from a backup has paused.
+    /// Resume an endpoint that a restore has paused or a 410 has disabled.
     Resume {
         /// Id of the endpoint, as `ls` shows it.
         #[arg(value_parser = endpoint_id)]

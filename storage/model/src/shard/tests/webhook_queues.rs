@@ -295,3 +295,16 @@ fn the_stored_bytes_of_webhooks_stay() {
     };
     same(&codec::encode(&target), "06 010175 020173 00");
 }
+
+#[test]
+fn a_pause_that_an_endpoint_asks_for_lasts_at_most_an_hour() {
+    let mut ledger = Ledger::with_events(1);
+    ledger.step(WebhookStep::Hold(
+        ID,
+        webhooks::Hold::RetryAfter(Duration::MAX),
+    ));
+    assert_eq!(
+        ledger.queue().next_due(),
+        Some(ledger.0.now.plus(Duration::from_hours(1)))
+    );
+}

@@ -15,7 +15,7 @@ pub const RETRY_PERIOD: Duration = Duration::from_hours(24);
 const QUICK_DELAY: Duration = Duration::from_secs(15);
 /// Later, the delay is the event's age divided by this, up to [`MAX_DELAY`].
 const AGE_PER_DELAY: u32 = 8;
-const MAX_DELAY: Duration = Duration::from_hours(1);
+pub(super) const MAX_DELAY: Duration = Duration::from_hours(1);
 /// For how long after its first attempt an event waits for the shard that can open its details.
 const DETAILS_PERIOD: Duration = Duration::from_mins(10);
 
@@ -44,6 +44,15 @@ impl AttemptResult {
     pub const fn is_success(self) -> bool {
         matches!(self, Self::Status(200..=299))
     }
+}
+
+/// Why an endpoint wants no further request for now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum Hold {
+    /// It has responded with 410, and is disabled until an owner resumes it.
+    Gone,
+    /// Its `Retry-After`. At most an hour counts.
+    RetryAfter(Duration),
 }
 
 /// The place of a delivery in its queue. A failed attempt changes it, so a result that arrives twice counts once.

@@ -49,7 +49,7 @@ pub struct Endpoint {
     pub kinds: WebhookKinds,
     /// When it was registered.
     pub created: UnixMillis,
-    /// Whether its events are only queued. A restore sets this, because it may be a drill.
+    /// Whether its events are only queued. A restore sets this, because it may be a drill, and so does a 410.
     pub is_paused: bool,
 }
 tagged_fields!(Endpoint { 1: id, 2: target, 3: kinds, 4: created } optional { 5: is_paused });

@@ -16,7 +16,7 @@ mod queue;
 mod step;
 
 pub use crate::tenant::{WebhookKind, WebhookKinds};
-pub use delivery::{Attempt, AttemptResult, Delivery, DeliveryReport, Place, RETRY_PERIOD};
+pub use delivery::{Attempt, AttemptResult, Delivery, DeliveryReport, Hold, Place, RETRY_PERIOD};
 pub use endpoint::{Endpoint, EndpointId, Target};
 pub use event::{SessionDetails, Subject, WebhookEvent};
 pub use queue::{MAX_LISTED, MAX_PENDING, Queue};

@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use super::delivery::doubled;
+use super::delivery::{MAX_DELAY, doubled};
 use super::{Attempt, AttemptResult, Delivery, DeliveryReport, Place, WebhookEvent};
 use crate::codec;
 use crate::id::TenantId;
@@ -49,9 +49,12 @@ pub struct Queue {
     /// The batches without a success since the last success.
     failed_batches: u32,
     backoff_until: UnixMillis,
+    /// Whether the endpoint is paused because it has responded with 410.
+    pub is_gone: bool,
 }
 tagged_fields!(Queue { 1: tenant, 2: number } optional {
-    3: added, 4: pending, 5: delivered, 6: failed, 7: dropped, 8: first_due, 9: failed_batches, 10: backoff_until
+    3: added, 4: pending, 5: delivered, 6: failed, 7: dropped, 8: first_due, 9: failed_batches, 10: backoff_until,
+    11: is_gone
 });
 
 impl Queue {
@@ -67,6 +70,7 @@ impl Queue {
             first_due: UnixMillis(0),
             failed_batches: 0,
             backoff_until: UnixMillis(0),
+            is_gone: false,
         }
     }
 
@@ -82,6 +86,11 @@ impl Queue {
     #[must_use]
     pub fn next_due(&self) -> Option<UnixMillis> {
         (self.pending > 0).then(|| self.first_due.max(self.backoff_until))
+    }
+
+    /// Lets no delivery be due during this pause.
+    pub(super) fn wait(&mut self, pause: Duration, now: UnixMillis) {
+        self.backoff_until = self.backoff_until.max(now.plus(pause.min(MAX_DELAY)));
     }
 
     /// The deliveries that are due first, at most `limit`.

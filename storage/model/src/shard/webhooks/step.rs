@@ -3,8 +3,8 @@
 use bincode::{Decode, Encode};
 
 use super::{
-    Attempt, Endpoint, EndpointId, MAX_ENDPOINTS, MAX_PENDING, Queue, Subject, TenantWebhooks,
-    WebhookBackup, WebhookEvent, WebhookKind,
+    Attempt, Endpoint, EndpointId, Hold, MAX_ENDPOINTS, MAX_PENDING, Queue, Subject,
+    TenantWebhooks, WebhookBackup, WebhookEvent, WebhookKind,
 };
 use crate::calendar::Month;
 use crate::id::TenantId;
@@ -35,6 +35,8 @@ pub enum WebhookStep {
     /// Gives the endpoints of a backup to a tenant that has never had one, so that a removed endpoint does not come
     /// back. Of another tenant, it resumes those that the backup has as not paused.
     Restore(WebhookBackup),
+    /// Holds back the events of an endpoint, as it has asked. Since format 16.
+    Hold(EndpointId, Hold),
 }
 
 impl WebhookStep {
@@ -86,6 +88,13 @@ impl WebhookStep {
                     webhooks.push(state, &WebhookEvent::of_mark(tenant, mark, now), now);
                 }
             }
+            Self::Hold(id, hold) => match (webhooks.find_mut(*id), hold) {
+                (Some((endpoint, queue)), Hold::Gone) => {
+                    (endpoint.is_paused, queue.is_gone) = (true, true)
+                }
+                (Some((_, queue)), Hold::RetryAfter(pause)) => queue.wait(*pause, now),
+                (None, _) => {}
+            },
             Self::Purge => webhooks.purge(state)?,
             Self::Restore(backup) => webhooks.restore(tenant, backup, now),
         }
@@ -107,6 +116,10 @@ impl WebhookStep {
             Self::Resume(id) => return webhooks.find(*id).is_none().then_some(Rejection::NotFound),
             Self::Test(id, _) => match webhooks.find(*id) {
                 None => return Some(Rejection::NotFound),
+                Some((_, queue)) if queue.is_gone => {
+                    "The endpoint is disabled, because it responded with 410: resume it first"
+                        .to_owned()
+                }
                 Some((endpoint, _)) if endpoint.is_paused => {
                     "The endpoint is paused, because it was restored from a backup: resume it first"
                         .to_owned()
@@ -124,6 +137,7 @@ impl WebhookStep {
             | Self::AddInvoice(..)
             | Self::AddMarks(_)
             | Self::Purge
+            | Self::Hold(..)
             | Self::Restore(_) => return None,
         };
         Some(Rejection::Invalid(why))
@@ -164,8 +178,8 @@ impl TenantWebhooks {
     }
 
     fn resume(&mut self, id: EndpointId) {
-        if let Some((endpoint, _)) = self.find_mut(id) {
-            endpoint.is_paused = false;
+        if let Some((endpoint, queue)) = self.find_mut(id) {
+            (endpoint.is_paused, queue.is_gone) = (false, false);
         }
     }
 
