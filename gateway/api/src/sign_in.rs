@@ -14,8 +14,10 @@ pub struct SignInInput {
     pub link: Option<String>,
     /// The `code` with which the provider of single sign-on has sent the browser back.
     pub code: Option<String>,
-    /// The `state` that came with the code.
+    /// The `state` that came with the code or the error.
     pub state: Option<String>,
+    /// In place of `code`: the provider's `error`, with its `error_description`. The node logs it and refuses the sign-in.
+    pub error: Option<String>,
 }
 
 /// Whether a browser is signed in.

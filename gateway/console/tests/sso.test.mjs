@@ -29,7 +29,7 @@ const { site, open } = await setUp(
 );
 provider.register({ client_id: 'psp', client_secret: SECRET, redirect_uris: [`${site.url}/console/sso`] });
 const owner = site.api(site.keys.payg);
-for (const name of ['ada', 'unverified'])
+for (const name of ['ada', 'unverified', 'entra', 'unknown'])
   await owner('PUT', '/members', { name: `${name}@example.com`, role: 'reader' });
 await site.api(site.keys.free)('PUT', '/members', { name: 'grace@example.com', role: 'owner' });
 
@@ -62,10 +62,18 @@ test("a member arrives at the bookmark with the member's role, and signing out e
   assert.deepEqual(await barriers(page, 'sign-in'), []);
 });
 
+test('an address that is verified as Entra ID says it signs in', async (t) => {
+  const page = await openVisitor(t);
+  await signOn(page, 'entra@example.com');
+  await button(page, 'Sign out').click();
+  await button(page, 'Continue with single sign-on').waitFor();
+});
+
 for (const [name, email, consent, reason] of [
   ['a member of another tenant', 'grace@example.com', 'Allow', /member/],
   ['an address that is not verified', 'unverified@example.com', 'Allow', /verif/],
-  ['a member who denies consent', 'ada@example.com', 'Deny', /access_denied/],
+  ['a member who denies consent', 'ada@example.com', 'Deny', /access_denied \(no consent\)/],
+  ['an address without a claim of verification', 'unknown@example.com', 'Allow', /email_verified.*xms_edov/],
 ]) {
   test(`${name} is refused with the reason`, async (t) => {
     const page = await openVisitor(t);

@@ -1,7 +1,8 @@
 //! Invitations: links with which a member makes one API key, which no other person sees.
 //!
 //! An invitation is a key of the member whose text exists only sealed in the link. So it is listed, revoked and ended as keys
-//! are. The link also fixes the id of the member's own key, which the directory takes only once.
+//! are. The link also fixes the id of the member's own key, which the directory takes only once. A link that a
+//! member has made works only while that member is an owner.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use model::date::format_date;
 use model::id::TenantId;
 use model::meta::TenantChange;
 use model::tenant::service::NewKey;
-use model::tenant::{KeyHash, KeyId};
+use model::tenant::{KeyHash, KeyId, Role};
 use model::time::UnixMillis;
 use secrecy::ExposeSecret as _;
 use serde::{Deserialize, Serialize};
@@ -41,6 +42,8 @@ struct Token {
     id: u64,
     /// In milliseconds since 1970.
     ends: u64,
+    /// The member that has invited, as the tenant's record names it. `None` for a key without a member.
+    sender: Option<String>,
 }
 
 pub(crate) async fn invite(mut call: Call) -> Result<Response, ApiError> {
@@ -78,6 +81,7 @@ pub(crate) async fn invite(mut call: Call) -> Result<Response, ApiError> {
         member: member.name.clone(),
         id: rand::random(),
         ends: ends.0,
+        sender: call.caller.access.member.clone(),
     };
     let invitation = Invitation {
         invitation: app.sealer.seal(NAME, &token),
@@ -102,6 +106,15 @@ fn open(call: &PublicCall, text: &str) -> Result<Token, ApiError> {
 
 /// The caller with an invitation's own key.
 async fn invited(call: &PublicCall, token: &Token) -> Result<Identity, ApiError> {
+    if let Some(sender) = &token.sender {
+        let tenant = call.app.tenancy.stored_tenant(TenantId(token.tenant))?;
+        let role = tenant.and_then(|tenant| Some(tenant.member(sender)?.role));
+        if role != Some(Role::Owner) {
+            return Err(unauthorized_because(
+                "The sender of this invitation is no longer an owner: ask an owner for a new one",
+            ));
+        }
+    }
     call.identify(&token.key)
         .await
         .map_err(|error| match error.code() {

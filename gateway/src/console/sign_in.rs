@@ -30,7 +30,9 @@ pub(crate) async fn sign_in(call: PublicCall) -> Result<Response, ApiError> {
         link,
         code,
         state,
+        error,
     } = call.input()?;
+    let code = error.map(Err).or_else(|| code.map(Ok));
     let sign_in = match (key, link, code.zip(state)) {
         (Some(key), None, None) => {
             check_key(&call, key.trim()).await?;
@@ -39,7 +41,7 @@ pub(crate) async fn sign_in(call: PublicCall) -> Result<Response, ApiError> {
         (None, Some(link), None) => SignIn::new(links::redeem(&call, &link).await?, now),
         (None, None, Some((code, state))) => SignIn {
             owns_key: true,
-            ..SignIn::new(sso::finish(&call, &code, &state).await?, now)
+            ..SignIn::new(sso::finish(&call, code, &state).await?, now)
         },
         _ => {
             return Err(ApiError::new(

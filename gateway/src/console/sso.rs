@@ -36,6 +36,11 @@ fn provider(call: &PublicCall) -> Result<&dyn IdentityProvider, ApiError> {
     Ok(&**call.app.identity_provider.get().ok_or_else(missing)?)
 }
 
+fn log_failure(error: &SsoError) {
+    let (SsoError::Unavailable(why) | SsoError::Refused(why)) = error;
+    tracing::warn!(why, "single sign-on failed");
+}
+
 pub(crate) async fn begin(call: PublicCall) -> Result<Response, ApiError> {
     let (page, provider) = (call.page()?, provider(&call)?);
     let tenant = call.input::<SsoInput>()?.tenant.trim().to_lowercase();
@@ -56,12 +61,19 @@ pub(crate) async fn begin(call: PublicCall) -> Result<Response, ApiError> {
         ends: call.app.clock.now().plus(ATTEMPT_LIFETIME).0,
     };
     let state = call.app.sealer.seal(&page.context("sso"), &attempt);
-    let url = provider.authorization_url(&attempt, &state).await?;
+    let url = provider
+        .authorization_url(&attempt, &state)
+        .await
+        .inspect_err(log_failure)?;
     Ok(json(StatusCode::OK, &SsoRedirect { url }))
 }
 
-/// Returns the text of a new key of the person.
-pub(super) async fn finish(call: &PublicCall, code: &str, state: &str) -> Result<String, ApiError> {
+/// Returns the text of a new key of the person. `code` is the code or the error that the provider has sent.
+pub(super) async fn finish(
+    call: &PublicCall,
+    code: Result<String, String>,
+    state: &str,
+) -> Result<String, ApiError> {
     let app = &call.app;
     let attempt = app
         .sealer
@@ -71,7 +83,14 @@ pub(super) async fn finish(call: &PublicCall, code: &str, state: &str) -> Result
             "This sign-in began in another browser, or more than ten minutes ago: begin again",
         ));
     };
-    let name = provider(call)?.member_name(&attempt, code).await?;
+    let name = match code {
+        Ok(code) => provider(call)?.member_name(&attempt, &code).await,
+        Err(error) => Err(SsoError::Refused(format!(
+            "The provider has refused the sign-in: {}",
+            title_of(&error)
+        ))),
+    };
+    let name = name.inspect_err(log_failure)?;
     let tenant = app.tenancy.tenant_named(&attempt.tenant).await?;
     if tenant.as_ref().is_some_and(Tenant::has_sealed_members) {
         return Err(SsoError::Unavailable(

@@ -64,14 +64,28 @@ pub(super) fn member_name(claims: &Value, claim: &str) -> Result<String, SsoErro
             "The provider gives no `{claim}`: the operator can set another `sso.member_claim`"
         )));
     };
-    // Amazon Cognito writes it as a text.
-    let is_verified = claims["email_verified"] == true || claims["email_verified"] == "true";
-    if claim == EMAIL && !is_verified {
-        return Err(SsoError::Refused(
-            "Your e-mail address is not verified at the provider: verify it there first".to_owned(),
-        ));
-    }
-    Ok(name.to_owned())
+    let why = match is_verified(claims) {
+        Some(false) if claim == EMAIL => {
+            "Your e-mail address is not verified at the provider: verify it there first"
+        }
+        None if claim == EMAIL => {
+            "The provider sends neither `email_verified` nor `xms_edov`, so your e-mail address cannot be trusted: the \
+             operator must add one of these claims to the ID token, or set another `sso.member_claim`"
+        }
+        _ => return Ok(name.to_owned()),
+    };
+    Err(SsoError::Refused(why.to_owned()))
+}
+
+/// Whether the e-mail address is verified, if the claims say. Entra ID has a claim of its own. It and Amazon Cognito may
+/// write a text.
+pub(super) fn is_verified(claims: &Value) -> Option<bool> {
+    let said = ["email_verified", "xms_edov"]
+        .into_iter()
+        .map(|name| &claims[name]);
+    said.filter(|value| !value.is_null())
+        .map(|value| *value == true || *value == "true" || *value == "1")
+        .max()
 }
 
 #[cfg(test)]
@@ -127,6 +141,10 @@ mod tests {
                 json!({"sub": "7", "email": "lead@example.com", "email_verified": verified});
             assert_eq!(member_name(&claims, EMAIL).is_ok(), counts);
             assert_eq!(member_name(&claims, "sub").unwrap(), "7");
+            let of_entra = json!({"email": "lead@example.com", "xms_edov": verified});
+            let name = member_name(&of_entra, EMAIL);
+            assert_eq!(name.is_ok(), counts);
+            assert_eq!(format!("{name:?}").contains("xms_edov"), verified.is_null());
         }
     }
 }

@@ -51,9 +51,7 @@ struct Discovery {
     token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
-/// Logs the cause for the operator, too.
 fn unavailable(why: &str) -> SsoError {
-    tracing::warn!(why, "single sign-on failed");
     SsoError::Unavailable(format!(
         "The provider of single sign-on {why}. Tell the operator, or sign in with a key"
     ))
@@ -95,11 +93,18 @@ async fn fetch(request: RequestBuilder) -> Result<Value, SsoError> {
         }
     }
     let json: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let description = json["error_description"]
+        .as_str()
+        .map(|text| format!(" ({})", title_of(text)))
+        .unwrap_or_default();
     match json["error"].as_str() {
-        Some("invalid_grant") => Err(SsoError::Refused(
-            "This sign-in was used already, or took too long: begin again".to_owned(),
-        )),
-        Some(error) => Err(unavailable(&format!("answers `{}`", title_of(error)))),
+        Some("invalid_grant") => Err(SsoError::Refused(format!(
+            "This sign-in was used already, or took too long{description}: begin again"
+        ))),
+        Some(error) => Err(unavailable(&format!(
+            "answers `{}`{description}",
+            title_of(error)
+        ))),
         None if answer.status().is_success() && json.is_object() => Ok(json),
         None => Err(unavailable(&format!(
             "answers {} without the expected JSON",
@@ -254,7 +259,9 @@ impl IdentityProvider for OidcProvider {
             tokens["access_token"].as_str(),
         ) {
             let details = fetch(self.client.get(endpoint(url)?).bearer_auth(token)).await?;
-            if details["sub"] == claims["sub"] {
+            let knows_more =
+                claims[&self.member_claim].is_null() || claims::is_verified(&details).is_some();
+            if details["sub"] == claims["sub"] && knows_more {
                 return claims::member_name(&details, &self.member_claim);
             }
         }

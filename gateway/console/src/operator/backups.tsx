@@ -46,7 +46,7 @@ function Backups({ status }: { status: Schema<'BackupStatus'> }) {
     return (
       <Empty title="Scheduled backups are not set up">
         Set <code>backup.to</code> to a bucket or a shared folder, and restart the nodes one at a time: see
-        docs/backup-and-erasure.md.
+        docs/operate/back-up.md.
       </Empty>
     );
   }

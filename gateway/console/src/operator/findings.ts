@@ -1,4 +1,4 @@
-// What is wrong with a cluster, and what to do. The advice is that of docs/operations.md and docs/regions.md.
+// What is wrong with a cluster, and what to do. The advice is that of docs/operate/runbooks.md and docs/operate/regions.md.
 
 import { firstFew, plural } from '../ui/format';
 import {
@@ -91,7 +91,7 @@ function* ofGroups(cluster: Cluster, groups: Group[]): Generator<Finding> {
     yield {
       tone: 'bad',
       title: `${plural(stuck.length, 'group has', 'groups have')} no majority`,
-      advice: `No writes in ${names(stuck)}, unless only node ${cluster.node} is cut off. Start the nodes that are down, or mend the network. If their disks are gone for good, follow docs/recovery.md.`,
+      advice: `No writes in ${names(stuck)}, unless only node ${cluster.node} is cut off. Start the nodes that are down, or mend the network. If their disks are gone for good, follow docs/operate/recovery.md.`,
     };
   }
   if (electing.length) {

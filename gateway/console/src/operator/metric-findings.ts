@@ -28,7 +28,7 @@ export const RULES: Rule[] = [
   {
     series: 'psp_node_sick{reason="master-key"}',
     title: 'This node lacks the master key',
-    advice: 'Give it the master key that the cluster uses: see docs/deploy.md.',
+    advice: 'Give it the master key that the cluster uses: see docs/operate/deploy.md.',
   },
   {
     series: 'psp_meta_staleness_seconds',
@@ -51,7 +51,7 @@ export const RULES: Rule[] = [
     series: 'psp_certificate_expires_seconds',
     when: (end, now) => end - now < CERTIFICATE_WARNING_SECONDS,
     title: 'A certificate of this node has less than 21 days left',
-    advice: 'Renew it: see docs/deploy.md.',
+    advice: 'Renew it: see docs/operate/deploy.md.',
   },
   {
     series: 'psp_copies_lag_seconds',

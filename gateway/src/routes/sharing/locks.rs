@@ -14,7 +14,7 @@ use model::date::format_date;
 use model::sharing::{DEFAULT_LOCK_TTL, MAX_HOLDER_BYTES, MAX_LOCK_TTL, MAX_LOCK_WAIT};
 use tokio::time::sleep;
 
-use super::{carry_out, input, report_of};
+use super::{ask_store, carry_out, input, report_of};
 use crate::auth::Permission;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
@@ -60,7 +60,7 @@ async fn wait_for_lock(call: &Call, op: ShareOp) -> Result<WriteReply, ApiError>
     if draining.is_cancelled() {
         return Err(ApiError::retry(Code::Draining, retry_after));
     }
-    let acquired = Box::pin(carry_out(call, op));
+    let acquired = Box::pin(while_key_is_valid(call, op));
     let waited = release_after(sleep(LOCAL_WORK_TIME), call.permit(), acquired);
     draining.run_until_cancelled(waited).await.unwrap_or_else(|| {
         // The leader may still grant the lock, and `draining` would promise that nothing was changed.
@@ -68,6 +68,24 @@ async fn wait_for_lock(call: &Call, op: ShareOp) -> Result<WriteReply, ApiError>
                     node, with the same Idempotency-Key";
         Err(ApiError::new(Code::OutcomeUnknown, text).retry_after(retry_after))
     })
+}
+
+/// Waits for a lock until the caller's key ends. A lock that is granted after that is released.
+async fn while_key_is_valid(call: &Call, op: ShareOp) -> Result<WriteReply, ApiError> {
+    let (caller, tenancy) = (&call.caller, &*call.app.tenancy);
+    let mut invalidation = call.app.streams.open(caller);
+    let reply = tokio::select! {
+        biased;
+        reply = carry_out(call, op) => reply?,
+        code = invalidation.wait() => return Err(caller.stream_error(tenancy, code)),
+    };
+    if caller.credential.recheck(tenancy, caller.tenant).await != Err(Code::Unauthorized) {
+        return Ok(reply);
+    }
+    let token = report_of(reply)?.lock.and_then(|lock| lock.token);
+    // If this fails, the lock expires unused, because the caller never learns its token.
+    drop(ask_store(call, ShareOp::Release, token).await);
+    Err(caller.stream_error(tenancy, Code::Unauthorized))
 }
 
 pub(in crate::routes) async fn renew(mut call: Call) -> Result<Response, ApiError> {

@@ -26,6 +26,7 @@ use interface::{
 };
 use model::format::Format;
 use model::id::{SessionId, SessionKey};
+use model::sharing::LockToken;
 use model::tagged::Added;
 use tokio::time::timeout;
 
@@ -94,7 +95,7 @@ async fn carry_out(call: &Call, op: ShareOp) -> Result<WriteReply, ApiError> {
             ..
         }
     );
-    let reply = match ask_store(call, op).await? {
+    let reply = match ask_store(call, op, None).await? {
         Err(Failure::Unknown) if call.parts.method.is_safe() => {
             return Err(ApiError::retry(Code::Unavailable, Duration::from_secs(1)));
         }
@@ -109,8 +110,13 @@ async fn carry_out(call: &Call, op: ShareOp) -> Result<WriteReply, ApiError> {
     Ok(reply)
 }
 
-/// Returns the store's result. Fails without asking the store if the path or a header is not valid.
-async fn ask_store(call: &Call, op: ShareOp) -> Result<Result<WriteReply, Failure>, ApiError> {
+/// Returns the store's result. Fails without asking the store if the path or a header is not valid. `token`
+/// replaces the request's own.
+async fn ask_store(
+    call: &Call,
+    op: ShareOp,
+    token: Option<LockToken>,
+) -> Result<Result<WriteReply, Failure>, ApiError> {
     let address = call.address()?;
     let session = match address {
         Address::Id(session) => session,
@@ -119,7 +125,7 @@ async fn ask_store(call: &Call, op: ShareOp) -> Result<Result<WriteReply, Failur
     let may_create = matches!(op, ShareOp::Acquire { .. });
     let (mut request, time) = request(&call.app, &call.caller, session, op);
     if !call.parts.method.is_safe() {
-        request.options.0.lock = input::lock_token(call)?;
+        request.options.0.lock = token.or(input::lock_token(call)?);
         // The key only gives the ticket. A waiter asks again with the same key and a shorter wait in its body.
         request.idempotency = call.idempotency(&ReceivedBody::default()).await?;
     }

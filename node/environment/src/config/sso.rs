@@ -12,7 +12,7 @@ pub struct SsoConfig {
     /// with `sso.issuer`.
     pub client_id: Option<String>,
     /// The claim that has a member's name, such as `sub`. People must not be able to choose its value. Default: `email`,
-    /// which counts only with `email_verified`.
+    /// which counts only with `email_verified` or Entra ID's `xms_edov`.
     pub member_claim: Option<String>,
     /// The tenant that the console's form suggests. Default: people type its name.
     pub tenant: Option<String>,

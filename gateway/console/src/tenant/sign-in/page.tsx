@@ -77,9 +77,13 @@ export function SsoPage() {
   const history = useRouter().history as RouterHistory;
   const { mutate, error } = useMutation({
     async mutationFn() {
-      const { code, state, error } = Object.fromEntries(new URLSearchParams(location.search));
+      const { code, state, error, error_description } = Object.fromEntries(new URLSearchParams(location.search));
       history.replace('/console/sso');
-      // Any site can link here, so the page repeats an error's code and no free text.
+      // Any site can link here. So only the node repeats free text, once it has checked that this browser began the sign-in.
+      if (error && state) {
+        const text = error_description ? `${error} (${error_description})` : error;
+        await api.POST('/api/v2/sign-in', { body: { error: text, state } });
+      }
       if (error) throw new Error(`The identity provider has refused the sign-in (${/^\w{0,40}/.exec(error)?.[0]}).`);
       if (!code || !state) throw new Error('This address has no answer of the identity provider.');
       await api.POST('/api/v2/sign-in', { body: { code, state } });

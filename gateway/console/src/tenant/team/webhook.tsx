@@ -113,14 +113,15 @@ export function WebhookPage() {
       {endpoint?.paused && (
         <Notice
           tone="warn"
-          title="Paused"
+          title={endpoint.disabled ? 'Disabled' : 'Paused'}
           action={
             <Button busy={resume.isPending} onClick={() => resume.mutate()}>
               Resume
             </Button>
           }
         >
-          This endpoint was restored from a backup. Its events wait until you resume it.
+          This endpoint {endpoint.disabled ? 'responded with 410 Gone' : 'was restored from a backup'}. Its events wait
+          until you resume it.
         </Notice>
       )}
       {endpoint && (

@@ -95,9 +95,10 @@ export function WebhooksPage() {
             columns={[
               {
                 title: 'Endpoint',
-                cell: ({ id, url, paused, events }) => (
+                cell: ({ id, url, paused, disabled, events }) => (
                   <>
-                    <Link to={`/webhooks/${id}`}>{url}</Link> {paused && <Badge tone="warn">Paused</Badge>}
+                    <Link to={`/webhooks/${id}`}>{url}</Link>{' '}
+                    {paused && <Badge tone="warn">{disabled ? 'Disabled' : 'Paused'}</Badge>}
                     <small>{firstFew(events)}</small>
                   </>
                 ),
