@@ -10,8 +10,11 @@
 //! it is rebuilt.
 //!
 //! A pass reads at a limited rate. One that an operator asks for begins at once and is [`REQUESTED_SPEEDUP`] times as
-//! fast. A snapshot whose transfer failed is checked at once, because its files may be damaged.
+//! fast. A snapshot whose transfer failed is checked at once, because its files may be damaged. Intact files can
+//! still hold a value that was damaged before the snapshot, which only the receiver sees. So after repeated failures, the
+//! state is read and a new snapshot is taken.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -41,6 +44,9 @@ const REQUESTED_SPEEDUP: u64 = 16;
 const MAX_FIRST_DELAY: Duration = Duration::from_mins(10);
 /// Between two checks for snapshots whose transfer failed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A group's snapshot is replaced after so many failed transfers, and again whenever their number has doubled. So a long
+/// transfer over a bad link does not begin anew for ever.
+const FAILURES_BEFORE_REPLACEMENT: u64 = 4;
 /// A pass reads in so many steps each second.
 const STEPS_PER_SECOND: u64 = 8;
 
@@ -144,6 +150,7 @@ impl Scrubber {
 
     /// Checks snapshots whose transfer failed, for as long as the host runs.
     pub(super) async fn check_suspect_snapshots(self: Arc<Self>) {
+        let mut failures: BTreeMap<GroupId, u64> = BTreeMap::new();
         while self.lifecycle.pause(CHECK_INTERVAL).await {
             for opened in self.replicas.replicas_in_turn() {
                 let store = &opened.replica.parts.store;
@@ -152,9 +159,33 @@ impl Scrubber {
                     continue;
                 };
                 let mut pass = Pass::new(&self, u64::MAX);
-                pass.snapshot(opened.replica.parts.group, store, &snapshot)
-                    .await;
+                let group = opened.replica.parts.group;
+                let count = failures.entry(group).or_default();
+                *count += 1;
+                if *count < FAILURES_BEFORE_REPLACEMENT || !count.is_power_of_two() {
+                    pass.snapshot(group, store, &snapshot).await;
+                } else if pass.tablet(&opened).await
+                    && store.current().damaged_reads() == 0
+                    && !self.departures.is_under_way(group)
+                {
+                    tracing::warn!(%group, "transfers of a snapshot keep failing: another one is taken");
+                    replace(group, store, &snapshot).await;
+                }
             }
+        }
+    }
+}
+
+/// Takes a new snapshot in place of this one.
+async fn replace(group: GroupId, store: &TabletStore, snapshot: &Snapshot) {
+    let store = store.clone();
+    let taken =
+        blocking(move || -> Result<(), TabletError> { store.checkpoint()?.seal().map(drop) });
+    if let Ok(Err(error)) = taken.await {
+        tracing::error!(%group, %error, "no other snapshot could be taken");
+        // The next check tries again. A damaged state is not tried again, because the replica will be rebuilt.
+        if !error.is_damage() {
+            snapshot.request_check();
         }
     }
 }
@@ -307,17 +338,7 @@ impl Pass {
                 return true;
             }
             tracing::error!(%group, %error, "a snapshot is damaged: another one is taken");
-            let store = store.clone();
-            let taken = blocking(move || -> Result<(), TabletError> {
-                store.checkpoint()?.seal().map(drop)
-            });
-            if let Ok(Err(error)) = taken.await {
-                tracing::error!(%group, %error, "no other snapshot could be taken");
-                // The next check tries again. A damaged state is not tried again, because the replica will be rebuilt.
-                if !error.is_damage() {
-                    snapshot.request_check();
-                }
-            }
+            replace(group, store, snapshot).await;
             return true;
         }
         true

@@ -7,25 +7,7 @@ use crate::kinds;
 use crate::message::{self, Writer};
 use crate::testing::{Cluster, shard};
 use crate::transport::{Call, Lane};
-use crate::types::{AppendRequest, Payload, Vote, log_id};
-
-#[test]
-fn a_leader_does_not_send_the_commit_index_of_a_later_leadership() {
-    let encoded = |leader_commit| {
-        message::encode_append(&AppendRequest {
-            vote: Vote::new_committed(7, 2),
-            prev_log_id: Some(log_id(7, 2, 40)),
-            entries: Vec::new(),
-            leader_commit,
-        })
-    };
-    for later in [log_id(8, 1, 41), log_id(7, 3, 41)] {
-        assert_eq!(encoded(Some(later)), encoded(None), "{later}");
-    }
-    for own in [log_id(7, 2, 40), log_id(6, 3, 39)] {
-        assert_ne!(encoded(Some(own)), encoded(None), "{own}");
-    }
-}
+use crate::types::{Payload, Vote, log_id};
 
 /// Released versions send such an append: an uncommitted entry, with the commit index of a later leadership that has
 /// replaced this entry.

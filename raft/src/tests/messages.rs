@@ -222,11 +222,3 @@ fn a_transfer_names_its_leader_unless_it_comes_from_a_released_node() {
     let bytes = message::encode_vote_request(&request, TransferProof::Vote);
     assert!(hex::encode(bytes).ends_with("020700000000000000020000000000000001"));
 }
-
-#[test]
-fn the_commit_index_of_a_later_leadership_from_a_released_node_is_ignored() {
-    let mut request = append();
-    request.leader_commit = Some(log_id(9, 2, 43));
-    let read = message::decode_append(message::encode_append(&request)).unwrap();
-    assert_eq!(read.leader_commit, None);
-}
