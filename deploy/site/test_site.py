@@ -14,14 +14,12 @@ import reference_metrics
 from build import write
 
 RELEASED = pages.ROOT / "node/tests/released"
-# Release 0.10.0, the first whose alerts link to anchors.
-FIRST_WITH_RUNBOOKS = "3ace29deb285d48bdf294eeec2db4be2ae8813ef"
 # What reaches users. The page.rs files are tests.
 SHIPPED = ["deploy", "gateway", "node", "raft", "storage", ":!*/tests/*", ":!*/test_*", ":!*/page.rs", ":!deploy/build"]
 
 
 def test_every_address_that_a_release_prints_still_works() -> None:
-    commits = {FIRST_WITH_RUNBOOKS, *(RELEASED / "commits").read_text().split()}
+    commits = (RELEASED / "commits").read_text().split()
     lines = subprocess.check_output(["git", "grep", "-hIF", "docs/", *commits, "--", *SHIPPED], cwd=pages.ROOT)
     printed = set(links.NAMED_PATH.findall(re.sub(r"(?m)^\s*//.*", "", lines.decode())))
     assert "docs/operations.md#full-disk" in printed

@@ -236,7 +236,7 @@ async fn a_restore_names_the_sessions_that_stay_deleted() {
 
 #[tokio::test]
 async fn a_backup_creates_the_folders_of_its_path_and_says_so() {
-    let cluster = crate::support::dev().with_nodes(1).start().await;
+    let cluster = dev().with_nodes(1).start().await;
     let folder = cluster.folder().join("backups/2026/12");
     let done = cluster.pspd(&format!("backup create --to {}", folder.display()));
     assert_contains(

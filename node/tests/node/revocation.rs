@@ -6,7 +6,7 @@ use futures::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::support::clients::{Clients, ok};
+use crate::support::clients::{Clients, succeeded};
 use crate::support::{dev, start};
 
 #[tokio::test]
@@ -17,12 +17,14 @@ async fn a_key_that_is_revoked_while_it_waits_gets_no_lock_and_keeps_no_other_ke
     for is_freed_first in [true, false] {
         let id = clients.create(0, &owner).await;
         let lock = format!("sessions/{id}/lock");
-        let made = ok(clients
-            .post(0, &owner, "keys", json!({"name": "agent"}))
-            .await);
+        let made = succeeded(
+            clients
+                .post(0, &owner, "keys", json!({"name": "agent"}))
+                .await,
+        );
         let key = made["key"].as_str().unwrap();
         join_all((0..3).map(|node| clients.until_read(node, key, &id))).await;
-        ok(clients.post(0, &owner, &lock, json!({})).await);
+        succeeded(clients.post(0, &owner, &lock, json!({})).await);
         let wait = |node| {
             clients.post(
                 node,
@@ -38,9 +40,11 @@ async fn a_key_that_is_revoked_while_it_waits_gets_no_lock_and_keeps_no_other_ke
                 .is_err()
         );
 
-        ok(clients
-            .delete(0, &owner, &format!("keys/{}", made["id"].as_str().unwrap()))
-            .await);
+        succeeded(
+            clients
+                .delete(0, &owner, &format!("keys/{}", made["id"].as_str().unwrap()))
+                .await,
+        );
         join_all((0..3).map(|node| clients.until_refused(node, key))).await;
         let free = async || {
             let request = clients.request(0, &owner, Method::DELETE, &format!("{lock}?force=true"));
@@ -55,9 +59,11 @@ async fn a_key_that_is_revoked_while_it_waits_gets_no_lock_and_keeps_no_other_ke
         if !is_freed_first {
             free().await;
         }
-        ok(clients
-            .post(0, &owner, &lock, json!({"waitSeconds": 8}))
-            .await);
+        succeeded(
+            clients
+                .post(0, &owner, &lock, json!({"waitSeconds": 8}))
+                .await,
+        );
     }
 }
 
@@ -66,29 +72,35 @@ async fn an_invitation_ends_when_its_sender_is_no_owner_any_more() {
     let cluster = dev().with_nodes(1).start().await;
     let (clients, owner) = (Clients::of(&cluster), cluster.key("enterprise"));
     let set_role = async |role: &str| {
-        ok(clients
-            .ask(
-                0,
-                &owner,
-                Method::PUT,
-                "members",
-                json!({"name": "lead", "role": role}),
-            )
-            .await)
+        succeeded(
+            clients
+                .ask(
+                    0,
+                    &owner,
+                    Method::PUT,
+                    "members",
+                    json!({"name": "lead", "role": role}),
+                )
+                .await,
+        )
     };
     set_role("owner").await;
-    let made = ok(clients
-        .post(
-            0,
-            &owner,
-            "keys",
-            json!({"name": "k", "member": "lead", "role": "owner"}),
-        )
-        .await);
+    let made = succeeded(
+        clients
+            .post(
+                0,
+                &owner,
+                "keys",
+                json!({"name": "k", "member": "lead", "role": "owner"}),
+            )
+            .await,
+    );
     let guest = json!({"name": "guest", "role": "owner"});
-    let made: Value = ok(clients
-        .post(0, made["key"].as_str().unwrap(), "invitations", guest)
-        .await);
+    let made: Value = succeeded(
+        clients
+            .post(0, made["key"].as_str().unwrap(), "invitations", guest)
+            .await,
+    );
     let status_of = async |verb: &str| {
         let url = format!("{}/api/v2/invitations/{verb}", cluster.node(0).http);
         let request = clients.http.post(url).header("psp-console", "0".repeat(32));
@@ -103,6 +115,6 @@ async fn an_invitation_ends_when_its_sender_is_no_owner_any_more() {
     set_role("reader").await;
     assert_eq!(status_of("accept").await, 401);
     set_role("owner").await;
-    ok(clients.delete(0, &owner, "members?name=lead").await);
+    succeeded(clients.delete(0, &owner, "members?name=lead").await);
     assert_eq!(status_of("accept").await, 401);
 }

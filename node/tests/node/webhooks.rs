@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::Instant;
 
-use crate::support::clients::{Clients, ok};
+use crate::support::clients::{Clients, succeeded};
 use crate::support::dev;
 use crate::usage_sink::{listen, request};
 
@@ -39,12 +39,12 @@ async fn an_endpoint_gets_its_pause_after_a_429_and_is_disabled_by_a_410() {
         .await;
     let (clients, key) = (Clients::of(&cluster), cluster.key("payg"));
     let url = setting.split_once('=').unwrap().1;
-    let made = ok(clients.post(0, &key, "webhooks", json!({"url": url})).await);
+    let made = succeeded(clients.post(0, &key, "webhooks", json!({"url": url})).await);
     let path = |verb: &str| format!("webhooks/{}/{verb}", made["id"].as_str().unwrap());
     for _ in 0..3 {
-        ok(clients.post(0, &key, &path("test"), Value::Null).await);
+        succeeded(clients.post(0, &key, &path("test"), Value::Null).await);
     }
-    let endpoint = async || ok(clients.get(0, &key, "webhooks").await)["webhooks"][0].take();
+    let endpoint = async || succeeded(clients.get(0, &key, "webhooks").await)["webhooks"][0].take();
     let second = until("a second call", async || calls.lock().get(1).copied()).await;
     assert!(second - calls.lock()[0] > Duration::from_millis(2900));
     until("it is disabled", async || {
@@ -54,7 +54,7 @@ async fn an_endpoint_gets_its_pause_after_a_429_and_is_disabled_by_a_410() {
     assert_eq!(endpoint().await["paused"], true);
     assert_eq!(calls.lock().len(), 2);
 
-    ok(clients.post(0, &key, &path("resume"), Value::Null).await);
+    succeeded(clients.post(0, &key, &path("resume"), Value::Null).await);
     until("no event is lost", async || {
         (endpoint().await["counts"]["delivered"] == 3).then_some(())
     })

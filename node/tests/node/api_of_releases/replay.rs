@@ -126,6 +126,8 @@ impl Replay {
         // Only a node with a sink has the metrics of one. Its own admin listener refuses every batch, which is enough
         // for that.
         let sink = format!("usage.sink=http://127.0.0.1:{}/livez", cluster.port + 100);
+        // Webhooks call that listener, too.
+        let cluster = cluster.with_setting(r#"webhooks.allow=["127.0.0.1"]"#);
         let mut cluster = cluster.with_argument("--regions=eu,us").with_setting(&sink);
         let http = reqwest::Client::builder().timeout(REQUEST_TIMEOUT);
         cluster.http = http.no_proxy().build().unwrap();
@@ -195,7 +197,7 @@ impl Replay {
         let messages = request
             .option("messages")
             .map(|count| count.parse().expect("a number"));
-        let is_websocket = messages.is_some() && path.ends_with("/ws");
+        let is_websocket = messages.is_some() && path.contains("/api/v2/ws");
         let mut sent = self.cluster.http.request(
             Method::from_bytes(method.as_bytes()).expect("a method"),
             self.url(path),

@@ -51,6 +51,19 @@ fn long() -> Value {
     json!({"name": "long", "origins": [{"origin": "https://news.example", "localStorage": storage}]})
 }
 
+/// A login of two sites. Its versions differ only in a token, so older ones are stored as deltas.
+pub(super) fn login(token: u32) -> Value {
+    let entry = |number: u8| json!({"key": format!("item:{number}"), "value": blake3::hash(&[number]).to_string()});
+    let storage: Vec<Value> = (0..100).map(entry).collect();
+    json!({
+        "cookies": [
+            {"name": "sid", "value": format!("token {token}"), "domain": "shop.example", "path": "/", "httpOnly": true},
+            {"name": "sid", "value": "mail", "domain": "mail.example", "path": "/", "httpOnly": true},
+        ],
+        "origins": [{"origin": "https://shop.example", "localStorage": storage}],
+    })
+}
+
 /// More than fits into one value, even when compressed: its body is stored in chunks.
 pub(super) fn in_pieces() -> Value {
     let noise: Vec<u8> = (0..265_000).map(|_| rand::random()).collect();

@@ -46,7 +46,7 @@ impl<'a> Filled<'a> {
     }
 
     /// Sends a request that must succeed. Returns the body of the answer.
-    async fn act(&self, by: &str, method: Method, path: &str, body: Value) -> Value {
+    pub(super) async fn act(&self, by: &str, method: Method, path: &str, body: Value) -> Value {
         self.ask(by, method, path, body).await.success()
     }
 
@@ -224,6 +224,14 @@ pub(super) async fn december(one: &mut Filled<'_>, now: u64) {
     // Another price from this month on.
     one.operate(Method::PUT, "plans/studio", studio(5000)).await;
     make_keys(one).await;
+    let token = one
+        .operate(Method::POST, "join-tokens", json!({"minutes": 5}))
+        .await;
+    let path = format!("join-tokens/{}", token["id"].as_str().expect("an id"));
+    one.operate(Method::DELETE, &path, NOTHING).await;
+    let replicas = json!({"region": "local", "replicas": 5});
+    one.operate(Method::POST, "regions/replicas", replicas)
+        .await;
     for number in 2..6 {
         let name = format!("change {number}");
         one.rename("acme", "version 1", &name).await;

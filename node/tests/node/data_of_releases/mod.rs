@@ -11,7 +11,7 @@
 //! | `record.rs` | what the release answered, compared with the answers of today's program |
 //! | `replay.rs` | the release's log, applied by today's program |
 //! | `writes_after_upgrade.rs` | writes to the release's folder |
-//! | `write.rs`, `fill.rs`, `contents.rs` | how a release's folders are written |
+//! | `write.rs`, `fill.rs`, `sharing.rs`, `contents.rs` | how a release's folders are written |
 
 mod archive;
 mod contents;
@@ -19,6 +19,7 @@ mod fill;
 mod nodes;
 mod record;
 mod replay;
+mod sharing;
 mod write;
 mod writes_after_upgrade;
 
@@ -31,7 +32,7 @@ use crate::support::PSPD;
 use crate::support::releases::{self, for_each_release};
 use archive::unpack;
 use nodes::{Clock, DevFolder, Nodes};
-use record::{Asked, OTHER_KEY, Record, hashes};
+use record::{Asked, OTHER_KEY, Record, SHARED, ask, hashes};
 
 /// The folder with the data, in that of a release.
 const DATA: &str = "data";
@@ -152,6 +153,30 @@ fn in_backup(answers: &[Asked]) -> Vec<Asked> {
     kept
 }
 
+/// Compares what backups have since format 15: audit logs, sites, older versions and webhook endpoints.
+async fn compare_history(record: &Record, nodes: &Nodes) {
+    let (by, sites) = (&record.tenant, format!("{SHARED}/sites"));
+    let Some(id) = record.sessions.get("shared") else {
+        return;
+    };
+    let good_version = format!("/api/v2/sessions/{id}/revisions/1.6");
+    for (path, part) in [
+        // This hash covers all earlier records, and so both backups.
+        ("/api/v2/audit", "/18/hash"),
+        ("/api/v2/webhooks", "/webhooks/1/url"),
+        (sites.as_str(), "/sites/shop.example/refresh"),
+        (sites.as_str(), "/sites/shop.example/group"),
+        (good_version.as_str(), "/cookies"),
+    ] {
+        let mut answers = record.answers.iter();
+        let before = answers.find(|it| it.by == *by && it.path == path);
+        let before = before.and_then(|it| it.answer.body.pointer(part));
+        assert!(before.is_some(), "{path} {part} is not recorded");
+        let now = ask(nodes, &record.keys, by, path).await;
+        assert_eq!(now.answer.body.pointer(part), before, "{path} {part}");
+    }
+}
+
 async fn a_backup_is_restored_whole(release: &Path) {
     let mut unpacked = Unpacked::new(release, ONE);
     unpack(&release.join(DATA), &[BACKUP], unpacked.work.path());
@@ -168,6 +193,7 @@ async fn a_backup_is_restored_whole(release: &Path) {
     let answers = in_backup(&unpacked.record.answers);
     assert!(answers.len() > 20, "{}", answers.len());
     unpacked.compare(&nodes, answers.iter()).await;
+    compare_history(&unpacked.record, &nodes).await;
     nodes.stop().await;
 }
 

@@ -15,7 +15,7 @@ use super::nodes::{Answer, Ask, Nodes};
 /// Longer texts are compared by their hash.
 const LONGEST_TEXT: usize = 4096;
 /// Members that differ in each answer, or depend on when or how often something was asked.
-const VARIABLE_MEMBERS: [&str; 3] = ["requestId", "forecast", "calls"];
+const VARIABLE_MEMBERS: [&str; 4] = ["requestId", "forecast", "calls", "lastUsed"];
 
 /// Requests about each tenant, with its owner's key. The months are those of [`super::write`].
 const OF_TENANT: [&str; 15] = [
@@ -34,6 +34,15 @@ const OF_TENANT: [&str; 15] = [
     "/api/v2/invoices/2026-12",
     "/api/v2/sla?month=2026-11",
     "/api/v2/analytics?from=2026-11-01&to=2026-11-30",
+];
+/// The login that several agents use.
+pub(super) const SHARED: &str = "/api/v2/sessions/@shared";
+/// Requests about it.
+const OF_SHARED: [&str; 4] = [
+    "sites",
+    "entries",
+    "refresh?site=shop.example&after=0",
+    "revisions/1.5/changes",
 ];
 /// Requests to the admin listener.
 const OF_OPERATOR: [&str; 5] = [
@@ -87,6 +96,8 @@ pub(super) struct Record {
     pub(super) tenant: String,
     /// Its sessions by what is special about them.
     pub(super) sessions: BTreeMap<String, String>,
+    /// The token of the lock that its session `locked` still has.
+    pub(super) lock: Option<String>,
     /// Of each node.
     pub(super) hashes: Vec<StateHashes>,
     pub(super) answers: Vec<Asked>,
@@ -163,9 +174,22 @@ fn normalize(value: &mut Value) {
     }
 }
 
-async fn ask(nodes: &Nodes, keys: &BTreeMap<String, String>, by: &str, path: &str) -> Asked {
+/// Sends one request, and leaves out what differs in each answer.
+pub(super) async fn ask(
+    nodes: &Nodes,
+    keys: &BTreeMap<String, String>,
+    by: &str,
+    path: &str,
+) -> Asked {
     let mut answer = nodes.ask(Ask::get(&keys[by], path)).await;
     normalize(&mut answer.body);
+    if path.ends_with("/activity") {
+        // Each comparison adds to the reads.
+        let users = answer.body.get_mut("keys").and_then(Value::as_array_mut);
+        for user in users.into_iter().flatten() {
+            user["reads"] = Value::Null;
+        }
+    }
     Asked {
         by: by.to_owned(),
         path: path.to_owned(),
@@ -194,10 +218,30 @@ pub(super) async fn ask_everything(nodes: &Nodes, keys: &BTreeMap<String, String
         for id in texts(&list.answer.body["sessions"], "id") {
             found.extend(of_session(nodes, keys, by, id).await);
         }
+        if texts(&list.answer.body["sessions"], "pspName").contains(&"shared") {
+            found.extend(of_sharing(nodes, keys, by).await);
+        }
         // These come after the sessions, because the first read of a session in a month is booked.
         for path in OF_TENANT {
             found.push(ask(nodes, keys, by, path).await);
         }
+    }
+    found
+}
+
+async fn of_sharing(nodes: &Nodes, keys: &BTreeMap<String, String>, by: &str) -> Vec<Asked> {
+    let mut paths = OF_SHARED.map(|route| format!("{SHARED}/{route}")).to_vec();
+    let webhooks = ask(nodes, keys, by, "/api/v2/webhooks").await;
+    for endpoint in webhooks.answer.body["webhooks"].as_array().expect("a list") {
+        // A delivery that waits changes with each attempt.
+        if endpoint["counts"]["pending"] == 0 {
+            let id = endpoint["id"].as_str().expect("an id");
+            paths.push(format!("/api/v2/webhooks/{id}/deliveries"));
+        }
+    }
+    let mut found = vec![webhooks];
+    for path in paths {
+        found.push(ask(nodes, keys, by, &path).await);
     }
     found
 }

@@ -24,10 +24,11 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::archive::{copy_sparse, pack};
-use super::contents::in_pieces;
+use super::contents::{in_pieces, login};
 use super::fill::{Filled, Known, december, erase, name_all_of_pinned, november, rotate_keys};
 use super::nodes::{Ask, Clock, DevFolder, Nodes, later};
-use super::record::{Asked, Record, ask_everything, hashes};
+use super::record::{Asked, Record, SHARED, ask, ask_everything, hashes};
+use super::sharing::{FAILING, add_webhooks, lock, log_in, report, save_with_limited_keys, share};
 use super::{BACKUP, LAST, ONE, REGIONS, THREE, WHOLE_LOG};
 use crate::support::{EU, US, region_status};
 use crate::usage_sink::{listen, request};
@@ -79,21 +80,25 @@ impl Filled<'_> {
             keys: self.known.keys.clone(),
             tenant: tenant.to_owned(),
             sessions: self.known.sessions.clone(),
+            lock: None,
             hashes: Vec::new(),
             answers,
         }
     }
 }
 
-/// A usage sink that refuses a record for good, and fails at an invoice, which so stays in its outbox.
+/// A usage sink that refuses a record for good, and fails at an invoice, which so stays in its outbox. It also
+/// receives webhooks.
 async fn answer_as_sink(has_invoice: CancellationToken, mut stream: TcpStream) {
-    while let Some((_, body)) = request(&mut stream).await {
+    while let Some((head, body)) = request(&mut stream).await {
         let batch = String::from_utf8_lossy(&body);
         let status = if batch.contains("\"acme/invoice/") {
             has_invoice.cancel();
             503
         } else if batch.contains("\"payg/1\"") {
             422
+        } else if head.contains(FAILING) {
+            500
         } else {
             200
         };
@@ -125,12 +130,18 @@ async fn two_months(program: &Path, folder: &DevFolder, backup: &Path, now: u64)
     let has_invoice = CancellationToken::new();
     let of_sink = has_invoice.clone();
     let (sink, _server) = listen(move |stream| answer_as_sink(of_sink.clone(), stream)).await;
-    let with_sink = |clock| folder.cluster(program, clock).with_setting(&sink).start();
+    let with_sink = |clock| {
+        let cluster = folder.cluster(program, clock).with_setting(&sink);
+        cluster
+            .with_setting(r#"webhooks.allow=["127.0.0.1"]"#)
+            .start()
+    };
     let clock = Clock::showing(morning("2026-11-10"));
     let before = Nodes(with_sink(clock).await);
     let mut filled = Filled::new(&before);
     restore_a_tenant(&mut filled, program, clock).await;
     november(&mut filled).await;
+    log_in(&mut filled, "acme").await;
     until_steady(&filled).await;
     before.0.run(&format!("backup create --to {backup}"));
     // Its tombstone is removed after a week, so that the restore in December brings the session back.
@@ -146,6 +157,9 @@ async fn two_months(program: &Path, folder: &DevFolder, backup: &Path, now: u64)
         known,
     };
     nodes.0.run(&format!("backup restore --from {backup}"));
+    add_webhooks(&filled, sink.trim_start_matches("usage.sink=")).await;
+    share(&filled, "acme").await;
+    save_with_limited_keys(&mut filled).await;
     december(&mut filled, now).await;
     let offered = timeout(Duration::from_mins(3), has_invoice.cancelled()).await;
     offered.expect("the sink is offered November's invoice");
@@ -174,9 +188,14 @@ async fn one(program: &Path, work: &Path) {
     let keys = work.join(ONE).join("secrets/master-key");
     nodes.0.run(&format!("key new-master {}", keys.display()));
     nodes.0.run("key rotate-master");
+    // A split purges the logs, as an erasure does.
+    nodes.0.run("cluster shards 8 --wait");
     erase(&mut filled).await;
     nodes.0.run(&back_up);
-    let answers = until_steady(&filled).await;
+    let mut answers = until_steady(&filled).await;
+    // Only a node that is stopped stores all activity.
+    let activity = format!("{SHARED}/activity");
+    answers.push(ask(&nodes, &filled.known.keys, "acme", &activity).await);
     let idle = later(now, TIME + HEARTBEATS);
     let mut record = filled.record("acme", idle, answers);
     nodes.stop().await;
@@ -215,6 +234,10 @@ async fn three(program: &Path, work: &Path) {
     let nodes = folder.start(program, Clock::showing(now)).await;
     let mut filled = Filled::new(&nodes);
     filled.store_forms("payg").await;
+    log_in(&mut filled, "payg").await;
+    share(&filled, "payg").await;
+    filled.store("payg", "locked", json!({})).await;
+    let token = lock(&filled, "payg", "locked").await;
     filled.store("payg", "in pieces", in_pieces()).await;
     filled.rename("payg", "full", "changed").await;
     filled.store(LAST, "erased", json!({})).await;
@@ -236,6 +259,9 @@ async fn three(program: &Path, work: &Path) {
         .on(LAST, "erased", Method::POST, "/erase", Value::Null)
         .await;
     let mut record = filled.record("payg", now, answers);
+    // The folder is opened while the lock lives.
+    record.clock = later(now, TIME / 2);
+    record.lock = Some(token);
     record.hashes = hashes(&nodes).await;
     nodes.kill().await;
     record.write(&work.join(format!("{THREE}.json")));
@@ -295,6 +321,10 @@ async fn regions(program: &Path, work: &Path) {
     for name in ["full", "empty", "contested", "moved"] {
         geo.store("payg", name, json!({"name": name})).await;
     }
+    let path = "/api/v2/sessions/@github";
+    geo.act("payg", Method::PUT, path, login(1)).await;
+    geo.on("payg", "moved", Method::PUT, "", login(1)).await;
+    report(&geo, "payg", "moved", "shop.example", "ok").await;
     until_copied(&nodes).await;
     let to = json!({"region": "ap"});
     geo.on("payg", "moved", Method::POST, "/move", to).await;

@@ -8,7 +8,7 @@ use super::record::{Asked, Record};
 
 const SESSIONS: &str = "/api/v2/sessions";
 /// The sessions that are written to; not every folder has all of them.
-const WRITTEN: [&str; 7] = [
+const WRITTEN: [&str; 8] = [
     "full",
     "in pieces",
     "expired",
@@ -16,6 +16,7 @@ const WRITTEN: [&str; 7] = [
     "deleted",
     "contested",
     "once",
+    "locked",
 ];
 
 /// The tenant that has most of the sessions.
@@ -90,6 +91,18 @@ impl Tenant<'_> {
         }
     }
 
+    /// A lock of the release still admits only its holder.
+    async fn write_under_lock(&self) {
+        if let (Some(path), Some(token)) = (self.path("locked"), &self.record.lock) {
+            let write = self.ask(Method::PATCH, &path, json!({"name": "of the holder"}));
+            assert_eq!(self.nodes.ask(write.clone()).await.status, 423);
+            self.nodes
+                .ask(write.with("psp-lock", token))
+                .await
+                .success();
+        }
+    }
+
     async fn end_conflict(&self) {
         if let Some(path) = self.path("contested") {
             let conflicts = format!("{path}/conflicts");
@@ -112,6 +125,7 @@ pub(super) async fn write(nodes: &Nodes, record: &Record) -> Vec<Asked> {
     let tenant = Tenant { nodes, record };
     tenant.delete_and_undelete().await;
     tenant.repeat().await;
+    tenant.write_under_lock().await;
     tenant.end_conflict().await;
     tenant.write().await
 }

@@ -140,3 +140,10 @@ pub(crate) fn ok(reply: Reply) -> Value {
     assert_eq!(status, StatusCode::OK, "{body}");
     body
 }
+
+/// The body of a reply with any status of success.
+#[track_caller]
+pub(crate) fn succeeded(reply: Reply) -> Value {
+    assert!(reply.0.is_success(), "{}: {}", reply.0, reply.1);
+    reply.1
+}
