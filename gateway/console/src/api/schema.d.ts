@@ -2395,6 +2395,7 @@ export interface components {
         MadeWebhook: {
             counts: components["schemas"]["WebhookCounts"];
             created: string;
+            disabled?: boolean;
             events: string[];
             id: string;
             paused: boolean;
@@ -2913,6 +2914,7 @@ export interface components {
         };
         SignInInput: {
             code?: string | null;
+            error?: string | null;
             key?: string | null;
             link?: string | null;
             state?: string | null;
@@ -3309,6 +3311,7 @@ export interface components {
         Webhook: {
             counts: components["schemas"]["WebhookCounts"];
             created: string;
+            disabled?: boolean;
             events: string[];
             id: string;
             paused: boolean;

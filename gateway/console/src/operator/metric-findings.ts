@@ -28,7 +28,7 @@ export const RULES: Rule[] = [
   {
     series: 'psp_node_sick{reason="master-key"}',
     title: 'This node lacks the master key',
-    advice: 'Give it the master key that the cluster uses: see docs/operate/deploy.md.',
+    advice: 'Give it the master key that the cluster uses: see docs/operate/master-keys.md.',
   },
   {
     series: 'psp_meta_staleness_seconds',
