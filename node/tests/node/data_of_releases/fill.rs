@@ -224,14 +224,7 @@ pub(super) async fn december(one: &mut Filled<'_>, now: u64) {
     // Another price from this month on.
     one.operate(Method::PUT, "plans/studio", studio(5000)).await;
     make_keys(one).await;
-    let token = one
-        .operate(Method::POST, "join-tokens", json!({"minutes": 5}))
-        .await;
-    let path = format!("join-tokens/{}", token["id"].as_str().expect("an id"));
-    one.operate(Method::DELETE, &path, NOTHING).await;
-    let replicas = json!({"region": "local", "replicas": 5});
-    one.operate(Method::POST, "regions/replicas", replicas)
-        .await;
+    change_the_cluster(one).await;
     for number in 2..6 {
         let name = format!("change {number}");
         one.rename("acme", "version 1", &name).await;
@@ -255,12 +248,7 @@ pub(super) async fn december(one: &mut Filled<'_>, now: u64) {
     }
     save_once_and_by_name(one).await;
     exceed_retained_bytes(one).await;
-    one.make_tenant("closed", json!({"plan": "payg"})).await;
-    one.store("closed", "closed", json!({})).await;
-    one.known.keys.remove("closed");
-    let suspended = json!({"suspended": true});
-    one.operate(Method::PATCH, "tenants/closed", suspended)
-        .await;
+    suspend_a_tenant(one).await;
     one.store("acme", "undeleted", json!({"name": "undeleted"}))
         .await;
     one.on("acme", "undeleted", Method::DELETE, "", NOTHING)
@@ -273,6 +261,27 @@ pub(super) async fn december(one: &mut Filled<'_>, now: u64) {
         (answer.status == 410).then_some(())
     })
     .await;
+}
+
+async fn suspend_a_tenant(one: &mut Filled<'_>) {
+    one.make_tenant("closed", json!({"plan": "payg"})).await;
+    one.store("closed", "closed", json!({})).await;
+    one.known.keys.remove("closed");
+    let suspended = json!({"suspended": true});
+    one.operate(Method::PATCH, "tenants/closed", suspended)
+        .await;
+}
+
+/// Revokes a join token, and sets the number of replicas.
+async fn change_the_cluster(one: &Filled<'_>) {
+    let token = one
+        .operate(Method::POST, "join-tokens", json!({"minutes": 5}))
+        .await;
+    let path = format!("join-tokens/{}", token["id"].as_str().expect("an id"));
+    one.operate(Method::DELETE, &path, NOTHING).await;
+    let replicas = json!({"region": "local", "replicas": 5});
+    one.operate(Method::POST, "regions/replicas", replicas)
+        .await;
 }
 
 /// Saves a session with an idempotency key, and one by a name.

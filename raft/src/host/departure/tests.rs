@@ -27,6 +27,20 @@ async fn with_a_spare_node(seed: u64, rocksdb: Option<&Path>) -> Cluster {
         nodes.all(|node| cluster.host(node).status().format == Format::NEWEST.0)
     };
     cluster.until("the cluster is created", is_newest).await;
+    // A replica without its group's first entry knows no voters, and cannot elect a leader if the founder is cut off.
+    let knows_voters = |cluster: &Cluster| {
+        [FIRST, STALE, SOURCE].into_iter().all(|node| {
+            let groups = cluster.host(node).status().groups;
+            groups
+                .iter()
+                .filter(|group| group.applied_index > 0)
+                .count()
+                == 3
+        })
+    };
+    cluster
+        .until("the three groups are founded", knows_voters)
+        .await;
     assert_eq!(cluster.admit(FIRST, None).await, SPARE);
     cluster.until("the new node knows it", is_newest).await;
     cluster.fill(0..CHUNKS, b"kept").await;

@@ -90,7 +90,7 @@ impl WebhookStep {
             }
             Self::Hold(id, hold) => match (webhooks.find_mut(*id), hold) {
                 (Some((endpoint, queue)), Hold::Gone) => {
-                    (endpoint.is_paused, queue.is_gone) = (true, true)
+                    (endpoint.is_paused, queue.is_gone) = (true, true);
                 }
                 (Some((_, queue)), Hold::RetryAfter(pause)) => queue.wait(*pause, now),
                 (None, _) => {}
