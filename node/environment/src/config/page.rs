@@ -24,7 +24,7 @@ A node reads one TOML file, then variables, then arguments; the later wins:
 
 Unknown keys are refused. Durations and sizes have units: `250ms`, `5s`, `2m`, `24h`; `64KiB`, `256MiB`, `4GiB`.
 Relative paths begin at the file's folder. `pspd serve --check` says whether a node would start with a configuration.
-[`deploy/systemd/pspd.toml`](../deploy/systemd/pspd.toml) is a complete example.
+[`deploy/systemd/pspd.toml`](../../deploy/systemd/pspd.toml) is a complete example.
 
 This page is generated from the program's source.
 ";
