@@ -4,22 +4,24 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { chromium } from 'playwright';
-import { Operations } from '../js/dist/sharing/operations.js';
+import { isOtherOperation } from '../js/dist/sharing/operations.js';
+import { TokenHistory } from '../js/dist/sharing/tokens.js';
 import { logInAtNewSite } from './sharing/logged-in.mjs';
 import { storage } from './sharing/scripted.mjs';
 import { startCluster } from './support/cluster.mjs';
 import './support/programs.mjs';
 
 test('an operation is a refresh by its name or its token', () => {
-  const { token, patterns, refreshes, others } =
+  const { token, plain, spent, issued, patterns, refreshes, others } =
     JSON.parse(readFileSync(new URL('sharing/operations.json', import.meta.url), 'utf8'));
-  const operations = new Operations();
-  const isOther = ([path, body]) => operations.isOther({
+  const history = new TokenHistory();
+  history.spendDropped(storage({ refresh: spent }), storage({ refresh: issued }), 0);
+  const isOther = ([path, body]) => isOtherOperation({
     url: `https://shop.example${path}`,
     method: 'POST',
     headers: { cookie: `refresh=${token}`, 'x-refresh-token': token },
     body: typeof body === 'string' ? body : JSON.stringify(body),
-  }, patterns, storage({ refresh: token }));
+  }, patterns, { state: storage({ refresh: token, token: plain }), histories: [history] });
   assert.deepEqual(refreshes.filter(isOther), []);
   assert.deepEqual(others.filter(isOther), others);
 });

@@ -8,22 +8,29 @@ from playwright.sync_api import Browser
 from test_sharing import SUPPORT, MakeShop
 
 from psp_edge import PSP
-from psp_edge._sharing.operations import Operations
-from psp_edge._sharing.tokens import SiteRequest
+from psp_edge._sharing.operations import is_other_operation
+from psp_edge._sharing.tokens import Evidence, SiteRequest, TokenHistory
+from psp_edge._types import State
 
 pytestmark = test_sharing.pytestmark
 browser, cluster, make_shop = test_sharing.browser, test_sharing.cluster, test_sharing.make_shop
 
 
 def test_an_operation_is_a_refresh_by_its_name_or_its_token() -> None:
-    cases, operations = json.loads((SUPPORT.parent / "sharing/operations.json").read_text()), Operations()
+    cases, history = json.loads((SUPPORT.parent / "sharing/operations.json").read_text()), TokenHistory()
     headers = {"cookie": f"refresh={cases['token']}", "x-refresh-token": cases["token"]}
-    origin = {"origin": "https://shop.example", "localStorage": [{"name": "refresh", "value": cases["token"]}]}
+
+    def storage(**entries: str) -> State:
+        items = [{"name": name, "value": value} for name, value in entries.items()]
+        return {"cookies": [], "origins": [{"origin": "https://shop.example", "localStorage": items}]}
+
+    history.spend_dropped(storage(refresh=cases["spent"]), storage(refresh=cases["issued"]), 0)
+    evidence = Evidence(storage(refresh=cases["token"], token=cases["plain"]), [history])
 
     def is_other(path: str, body: object) -> bool:
         text = body if isinstance(body, str) else json.dumps(body)
         request = SiteRequest(f"https://shop.example{path}", "POST", headers, text)
-        return operations.is_other(request, cases["patterns"], {"cookies": [], "origins": [origin]})
+        return is_other_operation(request, cases["patterns"], evidence)
 
     assert [it for it in cases["refreshes"] if is_other(*it)] == []
     assert [it for it in cases["others"] if not is_other(*it)] == []

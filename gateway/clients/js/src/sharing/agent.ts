@@ -8,7 +8,7 @@ import type { Capture, Generations, HeldRequest, Interceptor, UnsharedRequest } 
 import { GoodVersions } from './good-versions.js';
 import { LatePatterns } from './late-patterns.js';
 import { Logins, type Parts } from './logins.js';
-import { Operations } from './operations.js';
+import { isOtherOperation } from './operations.js';
 import { Parking } from './parking.js';
 import { PassedRequests } from './passed.js';
 import { Queue } from './queue.js';
@@ -40,7 +40,6 @@ export class Agent implements Interceptor {
   /** Refreshes, restores and the last save of a context never overlap. */
   readonly #queue = new Queue();
   readonly #parking = new Parking();
-  readonly #operations = new Operations();
   /** The stored identity that the context was made with, as JSON. */
   #openedAs?: string;
   #isWorking = false;
@@ -106,7 +105,7 @@ export class Agent implements Interceptor {
   }
 
   async handle(request: HeldRequest): Promise<void> {
-    if (this.#operations.isOther(request, this.patterns(), this.#parts.copy.baseline)) return request.pass();
+    if (isOtherOperation(request, this.patterns(), this.#parts.copy.evidence())) return request.pass();
     if (this.#queue.length >= MAX_HELD_REQUESTS) return request.abort();
     // An exclusive agent is alone, and saves before the next one loads.
     if (this.isExclusive && 'redirect' in request && !this.#parking.isActive) {
@@ -134,7 +133,7 @@ export class Agent implements Interceptor {
   }
 
   async contain(request: UnsharedRequest): Promise<void> {
-    if (this.#operations.isOther(request.content, this.patterns(), this.#parts.copy.baseline)) return;
+    if (isOtherOperation(request.content, this.patterns(), this.#parts.copy.evidence())) return;
     // An exclusive agent is alone, and saves before the next one loads.
     if (this.isExclusive) return this.#passed.add(request);
     if (this.#queue.length >= MAX_HELD_REQUESTS) return;

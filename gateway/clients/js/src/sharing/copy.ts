@@ -4,7 +4,7 @@ import type { StorageState } from '../types.js';
 import { NO_VERSION, type SessionApi, Sites, type Snapshot } from './api.js';
 import type { Generations } from './driver.js';
 import { EMPTY_STATE, type HostFilter, isEmpty, isSame, partOf, siteOf, splice, within } from './states.js';
-import { TokenHistory } from './tokens.js';
+import { type Evidence, TokenHistory } from './tokens.js';
 
 /** The site that a session's login is for, if only one group can be meant. */
 export function onlySite({ state, sites }: Snapshot): string | undefined {
@@ -97,6 +97,10 @@ export class WorkingCopy {
     const history = this.#histories.get(site) ?? new TokenHistory();
     this.#histories.set(site, history);
     return history;
+  }
+
+  evidence(): Evidence {
+    return { state: this.baseline, histories: [...this.#histories.values()] };
   }
 
   /** Whether a note other than the agent's own stands for the site's group. Under the lock, it is interrupted. */

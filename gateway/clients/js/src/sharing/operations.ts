@@ -3,65 +3,131 @@
 // Cookies and headers go with every operation, so only the body and the query count. In doubt, an operation is no
 // refresh: a missed refresh ends in a visible logout, while a replayed mutation is lost silently.
 
-import type { StorageState } from '../types.js';
 import { endpointOf, matches } from './patterns.js';
-import { type SiteRequest, carriesRefreshToken } from './tokens.js';
+import { type Evidence, type SiteRequest, carriedToken } from './tokens.js';
+
+type Call = Record<string, unknown>;
 
 const NAME_FIELDS = ['operationName', 'method', 'action', 'operation', 'op'];
+const ID_FIELDS = ['doc_id', 'documentId', 'queryId', 'query_hash'];
+/** These fields show that a URL has many operations, even if the call names none. */
+const ENVELOPE = [...ID_FIELDS, 'variables', 'extensions', 'operations', 'jsonrpc'];
+const STRING_OR_COMMENT = /"""[^]*?"""|"(?:[^"\\]|\\.)*"|#.*/g;
+const DEFINITION = /(?:^\s*|\b(?:query|mutation)\b\s*(\w*)[^{}]*)\{(?=\s*[\w.])/g;
 const GRAPHQL_PATH = /\b(graphql|gql)\b/i;
 const REFRESH_PATH = /(refresh|renew|token)[^/]*\/?$/i;
-const STRING_OR_COMMENT = /"""[^]*?"""|"(?:[^"\\]|\\.)*"|#.*/g;
-/** The name of a GraphQL operation, and its first field: without an alias, and below a namespace `auth`. */
-const DEFINITION = /(?:^|\b(?:query|mutation)\b ?(\w*)[^{]*)\{ ?(?:auth ?\{ ?)?(?:\w+ ?: ?)?(\w+)/g;
-const VERB = /^(refresh|renew|rotate|reissue|extend|reauth|reauthenticate)$/;
-const CREDENTIAL = /^(token|jwt|session|auth|authentication|login|credential|access|cookie)s?$/;
-const FILLER = /^(get|new|my|current|user|customer|account|admin|web|silent|id|with|from|by|mutation|query|v)$/;
+const NAMESPACE = /^(auth|user|viewer|me|account|customer|session)$/i;
+/** Outside JSON-RPC, such a `method` says how to refresh, and names no operation. */
+const MANNER = /^(cookies?|silent|token|jwt|bearer)$/i;
+const VERB = /\b(refresh|renew|rotate|reissue|extend|reauth|reauthenticate)\b/g;
+const CREDENTIAL = /\b(token|jwt|session|o?auth|authentication|login|credential|access|cookie)s?\b/g;
+const OWNER = /\b(user|customer|account|admin|client|device|tenant|app)\b/g;
+const FILLER = /\b(get|new|exchange|my|current|web|silent|id|with|from|by|mutation|query|input|v|o)\b/g;
+const EXTRA_CHECK = /\b(validate|verify) (and|or)\b|\b(and|or) (validate|verify)\b/g;
 /** These operations take a refresh token and return no new one. */
-const NO_RENEWAL = /(log|sign).?(out|off)|revoke|validate|verify|delete|blacklist/i;
+const NO_RENEWAL = /(log|sign) ?(out|off)|revoke|validate|verify|delete|blacklist/;
 
-/** The fields of each call in a request. A batch has several. */
-function callsOf({ url, body }: SiteRequest): Record<string, unknown>[] {
+const has = (words: string, kind: RegExp) => words.search(kind) >= 0;
+
+/** The fields and the text of each call in a request. A batch has several. */
+function callsOf({ url, body }: SiteRequest): [Call, string][] {
   const query = Object.fromEntries(new URL(url).searchParams);
   try {
-    return [JSON.parse(body) as object].flat().map((call) => ({ ...query, ...call }));
+    return [JSON.parse(body) as object].flat().map((call) => [{ ...query, ...call }, JSON.stringify(call)]);
   } catch {
-    return [{ query: body, ...query, ...Object.fromEntries(new URLSearchParams(body)) }];
+    const parts = [...body.matchAll(/form-data; name="([^"]*)"\r\n\r\n(.*)/g)]
+      .map(([, name = '', value = '']) => [name, value] as const);
+    const form = Object.fromEntries(parts.length > 0 ? parts : new URLSearchParams(body));
+    return [[{ query: parts.length > 0 ? '' : body, ...query, ...form }, body]];
   }
 }
 
-function namesOf(call: Record<string, unknown>): string[] {
+/** The fields that a GraphQL selection runs, also below namespaces. `text` follows its opening brace. */
+function fieldsOf(text: string): string[] {
+  const fields: string[] = [];
+  const areNamespaces = [true];
+  for (const token of text.replace(/\b\w+\s*:|@\w+|__typename/g, '').match(/\w+|[{}]/g) ?? []) {
+    if (token === '{') {
+      areNamespaces.push(areNamespaces.at(-1) === true && NAMESPACE.test(fields.at(-1) ?? ''));
+      if (areNamespaces.at(-1)) fields.pop();
+    } else if (token === '}') areNamespaces.pop();
+    else if (areNamespaces.at(-1)) fields.push(token);
+    if (areNamespaces.length === 0) break;
+  }
+  return fields;
+}
+
+/** The names in a call's arguments, at any depth. Positional arguments have an empty name. */
+function keysOf(value: unknown): string[] {
+  const text = typeof value === 'string' ? value : JSON.stringify(value ?? {});
+  return /^\[[^\]{]/.test(text) ? [''] : text.match(/(?<=")[\w-]+(?=":)/g) ?? [];
+}
+
+/** The names of a call and of its arguments. Returns nothing if it runs several GraphQL fields. */
+function signatureOf(call: Call): { names: string[]; keys: string[] } | undefined {
   const document = typeof call.query === 'string' ? call.query.replace(STRING_OR_COMMENT, '') : '';
-  const definitions = [...document.replace(/\([^()]*\)/g, '').replace(/\s+/g, ' ').trim().matchAll(DEFINITION)];
-  const [, name = '', field] = definitions.find((it) => it[1] === call.operationName) ?? definitions[0] ?? [];
-  // The field says what `mutation Refresh` refreshes.
-  if (field) return VERB.test(name.toLowerCase()) ? [field] : [name, field];
-  return NAME_FIELDS.map((it) => call[it]).filter((it) => typeof it === 'string');
-}
-
-/** True for `refresh`, `tokenRefresh` and `getAccessToken`; false for `refreshFeed` and `rotateApiToken`. */
-function isNamedLikeRefresh(name: string): boolean {
-  const words: string[] = name.replace(/(?<=[a-z])(?=[A-Z])|(?=[A-Z][a-z])/g, ' ').toLowerCase().match(/[a-z]+/g) ?? [];
-  const has = (kind: RegExp) => words.some((word) => kind.test(word));
-  if (!words.every((word) => [VERB, CREDENTIAL, FILLER].some((kind) => kind.test(word)))) return false;
-  return has(VERB) ? words.length === 1 || has(CREDENTIAL) : has(/^(get|new)$/) && has(/^(tokens?|jwt)$/);
-}
-
-/** The operations of one context. */
-export class Operations {
-  /** Those that have carried the refresh token. Later they may carry one that the stored state lacks. */
-  readonly #refreshes = new Set<string>();
-
-  /** Whether a request that matches one of `patterns` is another operation than the refresh of the login `state`. */
-  isOther(request: SiteRequest, patterns: string[], state: StorageState): boolean {
-    const { url } = request;
-    const { pathname } = new URL(url);
-    const isChosenByQuery = patterns.some((it) => matches(it, url) && !matches(it, endpointOf(url)));
-    if (isChosenByQuery || REFRESH_PATH.test(pathname)) return false;
-    const names = callsOf(request).flatMap(namesOf).filter(Boolean);
-    if ((names.length === 0 && !GRAPHQL_PATH.test(pathname)) || names.some(isNamedLikeRefresh)) return false;
-    if (names.some((name) => NO_RENEWAL.test(name))) return true;
-    if (!carriesRefreshToken(request, state)) return !this.#refreshes.has(names.join());
-    if (names.length > 0) this.#refreshes.add(names.join());
-    return false;
+  const outline = document.replace(/\([^()]*\)/g, ' ');
+  const definitions = [...outline.matchAll(DEFINITION)];
+  const chosen = definitions.find((it) => it[1] === call.operationName) ?? definitions[0];
+  if (chosen) {
+    const [name, fields] = [chosen[1] ?? '', fieldsOf(outline.slice(chosen.index + chosen[0].length))];
+    const inline = document.match(/\([^()]*\)/g)?.join().match(/(?<![$\w])\w+(?=\s*:)/g) ?? [];
+    const keys = [...inline, ...keysOf(call.variables)];
+    // The field says what `mutation Refresh` refreshes.
+    return fields.length > 1 ? undefined : { names: [name.toLowerCase().replace(VERB, '') && name, ...fields], keys };
   }
+  const isWrapped = [...ENVELOPE, 'params'].some((it) => it in call);
+  const names = NAME_FIELDS.filter((it) => isWrapped || it !== 'method' || !MANNER.test(String(call[it])))
+    .map((it) => call[it]).filter((it) => typeof it === 'string').filter(Boolean);
+  const rest = Object.keys(call).filter((it) => it !== 'query' && !NAME_FIELDS.includes(it));
+  return { names, keys: isWrapped ? keysOf(call.variables ?? call.params) : rest };
+}
+
+function wordsOf(name: string): string {
+  const words = name.replace(/(?<=[a-z])(?=[A-Z])|(?=[A-Z][a-z])/g, ' ').toLowerCase().match(/[a-z]+/g) ?? [];
+  return words.join(' ').replace(EXTRA_CHECK, '').trim();
+}
+
+/** True for `refresh token` and `client id`; false for `refresh feed`, `loan id` and `id`. */
+function isAboutLogin(words: string): boolean {
+  const rest = [VERB, CREDENTIAL, OWNER, FILLER].reduce((text, kind) => text.replace(kind, ''), words);
+  return words !== '' && words !== 'id' && rest.trim() === '';
+}
+
+/** The less a name says, the more its arguments must show. */
+function isNamedLikeRefresh(name: string, keys: string[], hasCredential: boolean): boolean {
+  const foreign = keys.map(wordsOf).filter((it) => !isAboutLogin(it));
+  if (!isAboutLogin(name) || foreign.some((it) => /\bids?$/.test(it))) return false;
+  if (has(name, VERB) && has(name, CREDENTIAL)) return true;
+  if (name.includes('exchange')) return hasCredential && has(name, CREDENTIAL);
+  const isVague = has(name, VERB) ? !name.includes(' ') : /get|new/.test(name) && /token|jwt/.test(name);
+  return isVague && foreign.length === 0;
+}
+
+/** Whether a pattern spells out the operation that the query of a URL names. */
+function fixesOperation(pattern: string, url: string): boolean {
+  const { search, searchParams } = new URL(url);
+  const names = [...NAME_FIELDS, ...ID_FIELDS].flatMap((it) => searchParams.getAll(it));
+  return matches(pattern, url) && [...names, ...search.match(/[\da-f]{64}(?![\da-f])/g) ?? []].some((name) =>
+    pattern.includes(name) && !matches(pattern, endpointOf(url) + search.replaceAll(name, '')));
+}
+
+/** Whether a request that matches one of `patterns` has any other operation than the refresh of the login. */
+export function isOtherOperation(request: SiteRequest, patterns: string[], evidence: Evidence): boolean {
+  const { pathname } = new URL(request.url);
+  if (REFRESH_PATH.test(pathname)) return false;
+  // A browser may withhold the body of an upload.
+  if (!request.body && request.headers['content-type']?.startsWith('multipart/')) return true;
+  const calls = callsOf(request);
+  if (calls.length === 1 && patterns.some((it) => fixesOperation(it, request.url))) return false;
+  if (calls.length === 0) return GRAPHQL_PATH.test(pathname);
+  return !calls.every(([call, body]) => {
+    const signature = signatureOf(call);
+    if (!signature) return false;
+    const names = signature.names.map(wordsOf);
+    if (names.length === 0 && !GRAPHQL_PATH.test(pathname) && !ENVELOPE.some((it) => it in call)) return true;
+    if (names.some((it) => NO_RENEWAL.test(it))) return false;
+    const carried = carriedToken({ ...request, body }, evidence);
+    return carried === 'refresh' || names.some((it) => isNamedLikeRefresh(it, signature.keys, carried === 'other'));
+  });
 }

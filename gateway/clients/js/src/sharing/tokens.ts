@@ -115,13 +115,21 @@ export function spendsNothing(request: SiteRequest): boolean {
   return request.method === 'OPTIONS' || (grant !== undefined && !/refresh/i.test(grant.value));
 }
 
-/** Whether the body or the query has a value of a state that either side names like a refresh token. */
-export function carriesRefreshToken(request: SiteRequest, state: StorageState): boolean {
+/** What a context knows of its login's tokens. */
+export interface Evidence {
+  state: StorageState;
+  histories: TokenHistory[];
+}
+
+/** The kind of stored, spent or issued token in the body or the query: `refresh` if either side names it like one. */
+export function carriedToken(request: SiteRequest, { state, histories }: Evidence): 'refresh' | 'other' | undefined {
   const sent = sentFields({ ...request, headers: {} });
-  const stored = stateFields(state).filter(({ value }) => value.length >= SECRET_LENGTH);
-  const tokens = valuesOf(stored.filter(isRefreshToken));
-  return sent.some((field) => tokens.some((token) => field.value.includes(token)) ||
-    (isRefreshToken(field) && valuesOf(stored).includes(field.value)));
+  const known = [...stateFields(state), ...histories.flatMap((it) => it.fields())]
+    .filter(({ value }) => value.length >= SECRET_LENGTH);
+  const isSent = ({ value }: Field) => sent.some((it) => it.value.includes(value));
+  const named = valuesOf(sent.filter(isRefreshToken));
+  if (known.some((it) => named.includes(it.value) || (isRefreshToken(it) && isSent(it)))) return 'refresh';
+  return known.some((it) => SECRET_NAME.test(it.name) && isSent(it)) ? 'other' : undefined;
 }
 
 /** The refresh tokens that the page's script has put into a request. If nothing is named like one, `token` may be. */
@@ -244,6 +252,8 @@ export class Step {
   readonly replaced: string[];
   /** The values by which a later request shows that its page has the answer. */
   readonly proofs: string[];
+  /** The values of request and answer that are named like refresh tokens. */
+  readonly refreshTokens: string[];
   /** All values of the answer. */
   readonly answered: Set<string>;
   /** Whether it has replaced values, and the earlier state has all of them. */
@@ -275,6 +285,7 @@ export class Step {
     const oldCookies = cookies.filter(({ name }) => hasName(rotated, name));
 
     this.answered = answered;
+    this.refreshTokens = valuesOf([...sent, ...got, ...set].filter(isRefreshToken));
     this.#before = before;
     this.#carried = valuesOf(secrets).filter((value) => stored.has(value) && !answered.has(value));
     this.#rotatedCookies = rotated;
@@ -340,6 +351,8 @@ export const NO_GENERATION = -1;
 export class TokenHistory {
   readonly #spent = new Map<string, number>();
   readonly #issued = new Map<string, number>();
+  /** Spent and issued values include CSRF and access tokens, which any operation may carry. These do not. */
+  readonly #refreshTokens = new Map<string, number>();
   /** The state after the last answer or restore. It may not be saved. */
   #latest = EMPTY_STATE;
 
@@ -348,6 +361,13 @@ export class TokenHistory {
     this.spend(step.replaced, gap.from);
     for (const value of step.answered) this.#spent.delete(value);
     remember(this.#issued, step.proofs, gap.to);
+    remember(this.#refreshTokens, step.refreshTokens, gap.to);
+  }
+
+  /** The remembered values, named by their kind. */
+  fields(): Field[] {
+    return [...this.#refreshTokens.keys(), ...this.#spent.keys(), ...this.#issued.keys()]
+      .map((value) => ({ name: this.#refreshTokens.has(value) ? 'refresh' : 'token', value }));
   }
 
   spend(values: string[], generation: number): void {
@@ -359,6 +379,7 @@ export class TokenHistory {
     const stored = storedValues(state);
     const tokens = stateFields(earlier).filter((field) => isRefreshToken(field) || this.#issued.has(field.value));
     this.spend(valuesOf(tokens).filter((value) => !stored.has(value)), generation);
+    remember(this.#refreshTokens, valuesOf([...tokens, ...stateFields(state)].filter(isRefreshToken)), generation);
     this.#latest = state;
   }
 

@@ -13,7 +13,7 @@ from .driver import Capture, Generations, HeldRequest, UnsharedRequest
 from .good_versions import GoodVersions
 from .late_patterns import LatePatterns
 from .logins import Logins, Parts
-from .operations import Operations
+from .operations import is_other_operation
 from .parking import Parking
 from .passed import PassedRequests
 from .queue import Queue
@@ -53,7 +53,6 @@ class Agent:
         self._queue = Queue(parts.api.runtime)
         """Refreshes, restores and the last save of a context never overlap."""
         self._parking = Parking(parts.api.runtime)
-        self._operations = Operations()
         self._opened_as: Identity | None = None
         self._is_working = self._is_sealed = False
         self._failure: BaseException | None = None
@@ -97,7 +96,7 @@ class Agent:
             pass
 
     async def handle(self, request: HeldRequest) -> None:
-        if self._operations.is_other(request.content, self.patterns(), self._copy.baseline):
+        if is_other_operation(request.content, self.patterns(), self._copy.evidence()):
             return await request.pass_on()
         if self._queue.length >= _MAX_HELD_REQUESTS:
             return await request.abort()
@@ -129,7 +128,7 @@ class Agent:
             self._parking.resume()
 
     async def contain(self, request: UnsharedRequest) -> None:
-        if self._operations.is_other(request.content, self.patterns(), self._copy.baseline):
+        if is_other_operation(request.content, self.patterns(), self._copy.evidence()):
             return
         # An exclusive agent is alone, and saves before the next one loads.
         if self.is_exclusive:

@@ -4,7 +4,7 @@ from .._types import State
 from .api import NO_VERSION, SessionApi, Sites, Snapshot
 from .driver import Generations
 from .states import HostFilter, empty_state, is_empty, is_same, part_of, site_of, splice, unique, within
-from .tokens import TokenHistory
+from .tokens import Evidence, TokenHistory
 
 
 def only_site(snapshot: Snapshot) -> str | None:
@@ -89,6 +89,9 @@ class WorkingCopy:
 
     def history(self, site: str) -> TokenHistory:
         return self._histories.setdefault(site, TokenHistory())
+
+    def evidence(self) -> Evidence:
+        return Evidence(self.baseline, list(self._histories.values()))
 
     def is_behind(self, site: str) -> bool:
         """Whether the server has another generation of the site's group than the context."""

@@ -6,75 +6,144 @@ refresh: a missed refresh ends in a visible logout, while a replayed mutation is
 
 import json
 import re
+from dataclasses import replace
 from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
-from .._types import State
 from .patterns import endpoint_of, matches
-from .tokens import SiteRequest, carries_refresh_token
+from .tokens import Evidence, SiteRequest, carried_token
 
 _NAME_FIELDS = ("operationName", "method", "action", "operation", "op")
+_ID_FIELDS = ("doc_id", "documentId", "queryId", "query_hash")
+_ENVELOPE = {*_ID_FIELDS, "variables", "extensions", "operations", "jsonrpc"}
+"""These fields show that a URL has many operations, even if the call names none."""
+_STRING_OR_COMMENT = re.compile(r'"""[\s\S]*?"""|"(?:[^"\\]|\\.)*"|#.*')
+_DEFINITION = re.compile(r"(?:^\s*|\b(?:query|mutation)\b\s*(\w*)[^{}]*)\{(?=\s*[\w.])")
 _GRAPHQL_PATH = re.compile(r"(?i)\b(graphql|gql)\b")
 _REFRESH_PATH = re.compile(r"(?i)(refresh|renew|token)[^/]*/?$")
-_STRING_OR_COMMENT = re.compile(r'"""[\s\S]*?"""|"(?:[^"\\]|\\.)*"|#.*')
-_DEFINITION = re.compile(r"(?:^|\b(?:query|mutation)\b ?(\w*)[^{]*)\{ ?(?:auth ?\{ ?)?(?:\w+ ?: ?)?(\w+)")
-"""The name of a GraphQL operation, and its first field: without an alias, and below a namespace `auth`."""
-_VERB = re.compile(r"refresh|renew|rotate|reissue|extend|reauth|reauthenticate")
-_CREDENTIAL = re.compile(r"(token|jwt|session|auth|authentication|login|credential|access|cookie)s?")
-_FILLER = re.compile(r"get|new|my|current|user|customer|account|admin|web|silent|id|with|from|by|mutation|query|v")
-_NO_RENEWAL = re.compile(r"(?i)(log|sign).?(out|off)|revoke|validate|verify|delete|blacklist")
+_NAMESPACE = re.compile(r"(?i)^(auth|user|viewer|me|account|customer|session)$")
+_MANNER = re.compile(r"(?i)^(cookies?|silent|token|jwt|bearer)$")
+"""Outside JSON-RPC, such a `method` says how to refresh, and names no operation."""
+_VERB = re.compile(r"\b(refresh|renew|rotate|reissue|extend|reauth|reauthenticate)\b")
+_CREDENTIAL = re.compile(r"\b(token|jwt|session|o?auth|authentication|login|credential|access|cookie)s?\b")
+_OWNER = re.compile(r"\b(user|customer|account|admin|client|device|tenant|app)\b")
+_FILLER = re.compile(r"\b(get|new|exchange|my|current|web|silent|id|with|from|by|mutation|query|input|v|o)\b")
+_EXTRA_CHECK = re.compile(r"\b(validate|verify) (and|or)\b|\b(and|or) (validate|verify)\b")
+_NO_RENEWAL = re.compile(r"(log|sign) ?(out|off)|revoke|validate|verify|delete|blacklist")
 """These operations take a refresh token and return no new one."""
 
 
-def _calls_of(request: SiteRequest) -> list[dict[str, Any]]:
-    """The fields of each call in a request. A batch has several."""
-    query = dict(parse_qsl(urlsplit(request.url).query))
+def _calls_of(request: SiteRequest) -> list[tuple[dict[str, Any], str]]:
+    """The fields and the text of each call in a request. A batch has several."""
+    query, body = dict(parse_qsl(urlsplit(request.url).query)), request.body
     try:
-        body = json.loads(request.body)
+        parsed = json.loads(body)
+        calls = parsed if isinstance(parsed, list) else [parsed]
+        return [(query | it if isinstance(it, dict) else query, json.dumps(it)) for it in calls]
     except (ValueError, RecursionError):
-        return [{"query": request.body, **query, **dict(parse_qsl(request.body))}]
-    return [query | it if isinstance(it, dict) else query for it in (body if isinstance(body, list) else [body])]
+        parts = re.findall(r'form-data; name="([^"]*)"\r\n\r\n([^\r\n]*)', body)
+        return [({"query": "" if parts else body, **query, **dict(parts or parse_qsl(body))}, body)]
 
 
-def _names_of(call: dict[str, Any]) -> list[str]:
+def _fields_of(text: str) -> list[str]:
+    """The fields that a GraphQL selection runs, also below namespaces. `text` follows its opening brace."""
+    fields: list[str] = []
+    are_namespaces = [True]
+    for part in re.findall(r"\w+|[{}]", re.sub(r"\b\w+\s*:|@\w+|__typename", "", text)):
+        if part == "{":
+            are_namespaces.append(bool(are_namespaces[-1] and fields and _NAMESPACE.search(fields[-1])))
+            if are_namespaces[-1]:
+                fields.pop()
+        elif part == "}":
+            are_namespaces.pop()
+        elif are_namespaces[-1]:
+            fields.append(part)
+        if not are_namespaces:
+            break
+    return fields
+
+
+def _keys_of(value: object) -> list[str]:
+    """The names in a call's arguments, at any depth. Positional arguments have an empty name."""
+    text = value if isinstance(value, str) else json.dumps(value)
+    return [""] if re.match(r"\[[^\]{]", text) else re.findall(r'"([\w-]+)":', text)
+
+
+def _signature_of(call: dict[str, Any]) -> tuple[list[str], list[str]] | None:
+    """The names of a call and of its arguments. Returns nothing if it runs several GraphQL fields."""
     document = _STRING_OR_COMMENT.sub("", call["query"]) if isinstance(call.get("query"), str) else ""
-    if definitions := _DEFINITION.findall(" ".join(re.sub(r"\([^()]*\)", "", document).split())):
-        name, field = next((it for it in definitions if it[0] == call.get("operationName")), definitions[0])
+    outline = re.sub(r"\([^()]*\)", " ", document)
+    if definitions := list(_DEFINITION.finditer(outline)):
+        chosen = next((it for it in definitions if it[1] == call.get("operationName")), definitions[0])
+        name, fields = chosen[1] or "", _fields_of(outline[chosen.end() :])
+        inline = re.findall(r"(?<![$\w])\w+(?=\s*:)", "".join(re.findall(r"\([^()]*\)", document)))
+        keys = inline + _keys_of(call.get("variables"))
         # The field says what `mutation Refresh` refreshes.
-        return [field] if _VERB.fullmatch(name.lower()) else [name, field]
-    return [call[it] for it in _NAME_FIELDS if isinstance(call.get(it), str)]
+        return None if len(fields) > 1 else (["" if _VERB.fullmatch(name.lower()) else name, *fields], keys)
+    is_wrapped = "params" in call or not _ENVELOPE.isdisjoint(call)
+    named = [it for it in _NAME_FIELDS if isinstance(call.get(it), str) and call[it]]
+    names = [call[it] for it in named if is_wrapped or it != "method" or not _MANNER.search(call[it])]
+    rest = [it for it in call if it not in ("query", *_NAME_FIELDS)]
+    return names, _keys_of(call.get("variables", call.get("params"))) if is_wrapped else rest
 
 
-def _is_named_like_refresh(name: str) -> bool:
-    """True for `refresh`, `tokenRefresh` and `getAccessToken`; false for `refreshFeed` and `rotateApiToken`."""
+def _words_of(name: str) -> str:
     words = re.findall(r"[a-z]+", re.sub(r"(?<=[a-z])(?=[A-Z])|(?=[A-Z][a-z])", " ", name).lower())
-    if not all(any(kind.fullmatch(word) for kind in (_VERB, _CREDENTIAL, _FILLER)) for word in words):
+    return _EXTRA_CHECK.sub("", " ".join(words)).strip()
+
+
+def _is_about_login(words: str) -> bool:
+    """True for `refresh token` and `client id`; false for `refresh feed`, `loan id` and `id`."""
+    kinds = (_VERB, _CREDENTIAL, _OWNER, _FILLER)
+    return words not in ("", "id") and all(any(kind.search(it) for kind in kinds) for it in words.split())
+
+
+def _is_named_like_refresh(name: str, keys: list[str], *, has_credential: bool) -> bool:
+    """The less a name says, the more its arguments must show."""
+    foreign = [it for it in map(_words_of, keys) if not _is_about_login(it)]
+    if not _is_about_login(name) or any(re.search(r"\bids?$", it) for it in foreign):
         return False
-    if any(map(_VERB.fullmatch, words)):
-        return len(words) == 1 or any(map(_CREDENTIAL.fullmatch, words))
-    return bool({"get", "new"} & set(words) and {"token", "tokens", "jwt"} & set(words))
+    if _VERB.search(name) and _CREDENTIAL.search(name):
+        return True
+    if "exchange" in name:
+        return has_credential and bool(_CREDENTIAL.search(name))
+    is_vague = " " not in name if _VERB.search(name) else re.search(r"get|new", name) and re.search(r"token|jwt", name)
+    return bool(is_vague) and not foreign
 
 
-class Operations:
-    """The operations of one context."""
+def _fixes_operation(pattern: str, url: str) -> bool:
+    """Whether a pattern spells out the operation that the query of a URL names."""
+    query = urlsplit(url).query
+    names = [value for key, value in parse_qsl(query) if key in _NAME_FIELDS + _ID_FIELDS]
+    return matches(pattern, url) and any(
+        name in pattern and not matches(pattern, f"{endpoint_of(url)}?{query.replace(name, '')}")
+        for name in names + re.findall(r"[\da-f]{64}(?![\da-f])", query)
+    )
 
-    def __init__(self) -> None:
-        self._refreshes: set[tuple[str, ...]] = set()
-        """Those that have carried the refresh token. Later they may carry one that the stored state lacks."""
 
-    def is_other(self, request: SiteRequest, patterns: list[str], state: State) -> bool:
-        """Whether a request that matches one of `patterns` is another operation than the refresh of a login."""
-        url, path = request.url, urlsplit(request.url).path
-        is_chosen_by_query = any(matches(it, url) and not matches(it, endpoint_of(url)) for it in patterns)
-        if is_chosen_by_query or _REFRESH_PATH.search(path):
+def is_other_operation(request: SiteRequest, patterns: list[str], evidence: Evidence) -> bool:
+    """Whether a request that matches one of `patterns` has any other operation than the refresh of the login."""
+    path = urlsplit(request.url).path
+    if _REFRESH_PATH.search(path):
+        return False
+    # A browser may withhold the body of an upload.
+    if not request.body and request.headers.get("content-type", "").startswith("multipart/"):
+        return True
+    calls = _calls_of(request)
+    if len(calls) == 1 and any(_fixes_operation(it, request.url) for it in patterns):
+        return False
+
+    def is_refresh(call: dict[str, Any], body: str) -> bool:
+        if not (signature := _signature_of(call)):
             return False
-        names = tuple(name for call in _calls_of(request) for name in _names_of(call) if name)
-        if not (names or _GRAPHQL_PATH.search(path)) or any(map(_is_named_like_refresh, names)):
-            return False
-        if any(map(_NO_RENEWAL.search, names)):
+        names, keys = list(map(_words_of, signature[0])), signature[1]
+        if not names and not _GRAPHQL_PATH.search(path) and _ENVELOPE.isdisjoint(call):
             return True
-        if not carries_refresh_token(request, state):
-            return names not in self._refreshes
-        if names:
-            self._refreshes.add(names)
-        return False
+        if any(map(_NO_RENEWAL.search, names)):
+            return False
+        carried = carried_token(replace(request, body=body), evidence)
+        return carried == "refresh" or any(
+            _is_named_like_refresh(it, keys, has_credential=carried == "other") for it in names
+        )
+
+    return not all(is_refresh(*it) for it in calls or [({}, "")])

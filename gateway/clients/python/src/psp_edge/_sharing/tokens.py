@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from email.utils import mktime_tz, parsedate_tz
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 from .._types import State
@@ -145,14 +145,22 @@ def spends_nothing(request: SiteRequest) -> bool:
     return request.method == "OPTIONS" or (bool(grants) and "refresh" not in grants[0].lower())
 
 
-def carries_refresh_token(request: SiteRequest, state: State) -> bool:
-    """Whether the body or the query has a value of a state that either side names like a refresh token."""
-    stored = [it for it in _state_fields(state) if len(it.value) >= _SECRET_LENGTH]
-    tokens = _values(it for it in stored if it.is_refresh_token)
-    return any(
-        any(token in field.value for token in tokens) or (field.is_refresh_token and field.value in _values(stored))
-        for field in _sent_fields(replace(request, headers={}))
-    )
+class Evidence(NamedTuple):
+    """What a context knows of its login's tokens."""
+
+    state: State
+    histories: list["TokenHistory"]
+
+
+def carried_token(request: SiteRequest, evidence: Evidence) -> Literal["refresh", "other"] | None:
+    """The kind of stored, spent or issued token in the body or the query: `refresh` if either side names it so."""
+    sent = _sent_fields(replace(request, headers={}))
+    fields = _state_fields(evidence.state) + [it for history in evidence.histories for it in history.fields()]
+    known = [it for it in fields if len(it.value) >= _SECRET_LENGTH]
+    text, named = "\n".join(_values(sent)), _values(it for it in sent if it.is_refresh_token)
+    if any(it.value in named or (it.is_refresh_token and it.value in text) for it in known):
+        return "refresh"
+    return "other" if any(_SECRET_NAME.search(it.name) and it.value in text for it in known) else None
 
 
 def sent_tokens(request: SiteRequest) -> set[str]:
@@ -292,6 +300,8 @@ class Step:
 
         self.answered = _values(got + new_cookies)
         """All values of the answer."""
+        self.refresh_tokens = _values(it for it in sent + got + new_cookies if it.is_refresh_token)
+        """The values of request and answer that are named like refresh tokens."""
         self._before = before
         self._carried = (_values(secrets) & stored) - self.answered
         """The request's secrets that came from the storage."""
@@ -361,6 +371,8 @@ class TokenHistory:
     def __init__(self) -> None:
         self._spent: dict[str, int] = {}
         self._issued: dict[str, int] = {}
+        self._refresh_tokens: dict[str, int] = {}
+        """Spent and issued values include CSRF and access tokens, which any operation may carry. These do not."""
         self._latest = empty_state()
         """The state after the last answer or restore. It may not be saved."""
 
@@ -370,6 +382,12 @@ class TokenHistory:
         for value in step.answered:
             self._spent.pop(value, None)
         _remember(self._issued, step.proofs, to)
+        _remember(self._refresh_tokens, step.refresh_tokens, to)
+
+    def fields(self) -> list[_Field]:
+        """The remembered values, named by their kind."""
+        values = self._refresh_tokens | self._spent | self._issued
+        return [_Field("refresh" if it in self._refresh_tokens else "token", it) for it in values]
 
     def spend(self, values: set[str], generation: int) -> None:
         _remember(self._spent, values, generation)
@@ -378,6 +396,8 @@ class TokenHistory:
         """Notes the tokens that have left the storage. Another tab may still have one in its memory."""
         tokens = _values(it for it in _state_fields(earlier) if it.is_refresh_token or it.value in self._issued)
         self.spend(tokens - _stored_values(state), generation)
+        fields = _state_fields(earlier) + _state_fields(state)
+        _remember(self._refresh_tokens, _values(it for it in fields if it.is_refresh_token), generation)
         self._latest = state
 
     def restore(self, earlier: State, state: State) -> None:
