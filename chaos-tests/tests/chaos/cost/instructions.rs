@@ -21,10 +21,15 @@ const KINDS: [&str; 5] = [
 const REQUESTS: u32 = 100;
 
 /// A running count.
-pub(super) struct Counting(Child);
+pub(super) struct Counting {
+    child: Child,
+    /// `valgrind` writes a file for each thread.
+    _folder: tempfile::TempDir,
+}
 
 impl Counting {
     pub(super) fn begin() -> Self {
+        let folder = tempfile::tempdir().expect("a folder");
         // Since Linux 6.4, a program can read its auxiliary vector with `prctl`. It gets the real one, which names a
         // page that does not exist under `valgrind`. If that call fails, as on an older Linux, the program reads the
         // vector that `valgrind` has prepared.
@@ -32,17 +37,24 @@ impl Counting {
             .args(["-f", "--seccomp-bpf", "-o", "/dev/null"])
             .args(["-e", "trace=prctl", "-e", "inject=prctl:error=EINVAL"])
             .args(["valgrind", "--tool=exp-bbv", "--instr-count-only=yes"])
-            .args(["--bb-out-file=/dev/null", WRITE_PATH, &REQUESTS.to_string()])
+            .arg(format!("--bb-out-file={}/counts", folder.path().display()))
+            .args([WRITE_PATH, &REQUESTS.to_string()])
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
             .spawn();
-        Self(child.expect("strace and valgrind are installed (`.ci/setup test` does it)"))
+        Self {
+            _folder: folder,
+            child: child.expect("strace and valgrind are installed (`.ci/setup test` does it)"),
+        }
     }
 
     /// The mean number of instructions for each kind.
     pub(super) fn end(self) -> BTreeMap<String, u32> {
-        let counted = self.0.wait_with_output().expect("the program is our child");
+        let counted = self
+            .child
+            .wait_with_output()
+            .expect("the program is our child");
         let said = String::from_utf8_lossy(&counted.stderr);
         let threads: Vec<u32> = said
             .lines()

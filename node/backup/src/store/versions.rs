@@ -119,7 +119,7 @@ impl Versions {
                     .map_err(|error| format!("the store did not answer ({:?})", error.kind()))?;
             }
             retries += 1;
-            sleep(self.retry.backoff.max_backoff).await;
+            sleep(self.retry.backoff.init_backoff).await;
         };
         // An earlier try may have removed the version.
         if method == Method::DELETE && answer.status() == StatusCode::NOT_FOUND && retries > 0 {

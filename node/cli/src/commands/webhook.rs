@@ -70,6 +70,12 @@ async fn send_test(servers: &Http, id: EndpointId) -> Result<Value, Problem> {
         else {
             continue;
         };
+        let hint = match tried.http_status {
+            Some(410) => {
+                format!("a 410 disables the endpoint: fix it, then run `pspd webhook resume {id}`")
+            }
+            _ => hint,
+        };
         return match &tried.error {
             None => Ok(api::to_json(tried)),
             Some(error) => Err(Problem::new(
