@@ -133,7 +133,10 @@ test('the least recently used login makes room, a larger one than the cache does
   assert.equal(await loads(), '200 200 ?304 200 200 200 ?304 200');
   for (const name of 'aa') await load(without, name);
   assert.equal(await loads(), '200 200');
-  for (const cacheBytes of [-1, 0.5, Infinity, false]) assert.throws(() => client({ cacheBytes }), /cacheBytes/);
+  for (const cacheBytes of [-1, 0.5, Infinity]) assert.throws(() => client({ cacheBytes }), /cacheBytes/);
+  const warnings = [];
+  client({ cacheBytes: false, onWarning: (text) => warnings.push(text) });
+  assert.match(warnings.join(), /cacheBytes/);
 });
 
 const { Headers } = globalThis;

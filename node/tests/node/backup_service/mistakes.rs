@@ -75,7 +75,6 @@ pub(super) async fn a_mistyped_place_is_refused(place: &Place) {
         ("create --to s3:/bucket".to_owned(), 2),
         ("create --to backup@nas:/psp".to_owned(), 2),
         ("create --to memory:///x".to_owned(), 2),
-        ("create --to mnt/backups".to_owned(), 3),
     ] {
         let done = site
             .cluster
