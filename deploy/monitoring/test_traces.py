@@ -191,7 +191,9 @@ def test_a_throttled_batch_is_sent_again_later_and_rejected_spans_are_counted(tm
         traced.status = 429
         trace = traced.call(0, "PUT")
         assert until(lambda: bool(traced.arrivals))
-        traced.response = ExportTraceServiceResponse(partial_success={"rejected_spans": 1}).SerializeToString()
+        response = ExportTraceServiceResponse()
+        response.partial_success.rejected_spans = 1
+        traced.response = response.SerializeToString()
         traced.status = 200
         traced.call(0, "PUT")
         assert until(lambda: len(traced.arrivals) > 1)
