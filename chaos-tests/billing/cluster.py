@@ -1,4 +1,4 @@
-"""A `pspd dev` cluster on a clock that the test sets, and a client that repeats requests as docs/reference/http.md says."""
+"""A `pspd dev` cluster on a clock that the test sets, and a client that retries as docs/reference/http.md says."""
 
 import http.client
 import json
