@@ -64,6 +64,8 @@ def test_add_regions_and_lose_one(reader: Reader) -> None:
 
     reader.run("echo sid=us | pspd session save far - --url https://shop.example/ --endpoint http://10.0.1.1:7300")
     reader.destroy(US)
+    # For a moment after their death, nodes still count as responding.
+    reader.run("until [[ $(pspd region status) =~ us\\ +lost ]]; do sleep 1; done")
     reader.follow("regions", "Loss of a region")
     assert "sid=us" in reader.run(WAIT_FOR_LOGIN.replace("load shop", "load far"))
     reader.follow("regions", "A region that is permanently gone")
