@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
+import { PSP } from '../js/dist/index.js';
 import { proxyFor } from '../js/dist/proxies.js';
 import { startNetwork } from './support/network.mjs';
 
@@ -37,4 +38,20 @@ test('NO_PROXY is understood in its usual spellings, and loopback and plain HTTP
   for (const node of ['https://localhost', 'https://127.0.0.2', 'https://[::1]', 'http://psp.test']) {
     assert.ok(isDirect(node), node);
   }
+});
+
+test('a proxy that is no HTTP proxy is ignored as in 0.9.0, with a warning', async (t) => {
+  const { env } = process;
+  t.after(() => (process.env = env));
+  const direct = t.mock.method(globalThis, 'fetch', async () =>
+    globalThis.Response.json({ id: 'id' }, { headers: { ETag: '"1.1"' } }));
+  for (const scheme of ['socks5', 'ftp']) {
+    process.env = { HTTPS_PROXY: `${scheme}://ada:secret@proxy.test` };
+    const warnings = [];
+    const onWarning = (warning) => warnings.push(warning);
+    await new PSP({ endpoint: 'https://psp.test', apiKey: 'psp_secret', onWarning }).save('shop', []);
+    assert.match(warnings.join(), /HTTPS_PROXY.*directly/);
+    assert.doesNotMatch(warnings.join(), /secret/);
+  }
+  assert.equal(direct.mock.callCount(), 2);
 });

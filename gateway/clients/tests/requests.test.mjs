@@ -426,3 +426,11 @@ test('a save with tags returns no etag of a login that it has not seen, and tell
   assert.equal((await client([only]).save('shop', STATE, { tags: ['a'] })).etag, ETAG.ETag);
   await assert.rejects(client([only]).save('shop', STATE, { tags: ['a'] }), /The login was saved/);
 });
+
+test('a save ignores a relative url as 0.9.0 did, and warns', async (t) => {
+  const [only, warnings] = [await node(t, CREATED), []];
+  const psp = client([only], { onWarning: (warning) => warnings.push(warning) });
+  for (const url of ['/account', '', 'about:blank']) await psp.save('shop', STATE, { url });
+  assert.deepEqual(only.requests.filter(({ url }) => url.includes('url=')), []);
+  assert.match(warnings.join(), /^`save` ignores the option `url`/);
+});

@@ -49,7 +49,7 @@ export class PSP {
       warn,
     });
     this.#transport.lockTokenFor = (name) => this.#sharing.tokenFor(name);
-    this.#warnOnce(warnings);
+    this.#warnOnce([...warnings, ...this.#transport.proxyWarnings()]);
   }
 
   /**

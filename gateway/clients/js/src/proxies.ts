@@ -4,7 +4,6 @@ import { type IncomingMessage, request as httpRequest } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { BlockList, type Socket, isIP } from 'node:net';
 import { unescape } from 'node:querystring';
-import { invalid } from './errors.js';
 
 const CONNECT_TIMEOUT_MS = 10_000;
 const LOOPBACK = ['localhost', '127.0.0.0/8', '::1'];
@@ -36,7 +35,7 @@ function covers(entry: string, node: URL): boolean {
 }
 
 /** The proxy for a node. A node without TLS has none, because the proxy would see the key. */
-export function proxyFor(node: URL, env = process.env): URL | undefined {
+export function proxyFor(node: URL, env = process.env, warn?: (warning: string) => void): URL | undefined {
   const general = env.all_proxy ?? env.ALL_PROXY ?? '';
   const address = ((env.https_proxy ?? env.HTTPS_PROXY) || (/^socks/i.test(general) ? '' : general)).trim();
   if (!address || node.protocol !== 'https:') return undefined;
@@ -44,9 +43,10 @@ export function proxyFor(node: URL, env = process.env): URL | undefined {
   if ([...LOOPBACK, ...exceptions].some((entry) => covers(entry, node))) return undefined;
   const url = address.includes('://') ? address : `http://${address}`;
   if (/^https?:\/\/[^/?#]+\/?$/i.test(url) && URL.canParse(url)) return new URL(url);
-  // The value is not shown, because it may hold a password.
-  throw invalid('HTTPS_PROXY (or ALL_PROXY) is no HTTP proxy: write it as http://HOST:PORT, with a percent-encoded ' +
-    `USER:PASSWORD@ if it needs one, or add ${node.hostname} to NO_PROXY. Nothing was sent.`);
+  // Release 0.9.0 ignored every proxy, so this is no error. The value is not shown, because it may hold a password.
+  warn?.('HTTPS_PROXY (or ALL_PROXY) is no HTTP proxy, so the client connects directly. Write it as ' +
+    'http://HOST:PORT, with a percent-encoded USER:PASSWORD@ if it needs one, or add the nodes to NO_PROXY.');
+  return undefined;
 }
 
 function openTunnel(proxy: URL, target: string): Promise<Socket> {

@@ -52,6 +52,7 @@ function protectionFor(method: Method, value: unknown, name?: string): string | 
 
 const isRecord = (value: unknown): value is Record<string, unknown> =>
   typeof value === 'object' && !['Null', 'Array', 'Map', 'Promise', 'URL'].includes(typeOf(value));
+const isAbsolute = (url: string) => /^\s*(http|ws)s?:\/\//i.test(url) && URL.canParse(url);
 const quoted = (name: string) => JSON.stringify(name.slice(0, 64));
 
 function checkIgnored(method: Method, taken: object, value: unknown, name?: string): void {
@@ -89,6 +90,10 @@ export function tolerateOptions<T>(method: WithOptions, given: T, more: unknown[
     const value = CONVERSIONS[name]?.(options[name]) ?? options[name];
     if (Array.isArray(rule) || KINDS[rule](value) || PROTECTIONS[method]?.[name]) taken[name] = value;
     else warnings.push(`\`${method}\` ignores the option \`${name}\` of type ${typeOf(value)}: pass ${rule}.`);
+  }
+  if (method === 'save' && typeof taken.url === 'string' && !isAbsolute(taken.url)) {
+    delete taken.url;
+    warnings.push('`save` ignores the option `url`: pass an absolute URL, such as https://example.com/.');
   }
   checkOptionsOf(method, taken, []);
   const unknown = Object.keys(options).filter((name) => !Object.hasOwn(rules, name));

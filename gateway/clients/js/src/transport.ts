@@ -8,6 +8,7 @@ import { LoginCache } from './cache.js';
 import { PSPError, amend, invalid, refusal, unexpected } from './errors.js';
 import { Leaders } from './leaders.js';
 import { reach, unreachable } from './network.js';
+import { proxyFor } from './proxies.js';
 import type { Options } from './types.js';
 
 /** The server may take 65 s for a write. */
@@ -217,6 +218,13 @@ export class Transport {
     } catch (failure) {
       return unreachable(node, failure, timeoutMs, request.body?.length);
     }
+  }
+
+  /** The warning, if any, about a proxy of the environment that cannot be used. */
+  proxyWarnings(): string[] {
+    const warnings = new Set<string>();
+    for (const node of this.#nodes) proxyFor(new URL(node), process.env, (warning) => warnings.add(warning));
+    return [...warnings];
   }
 
   /** The nodes in turn, from the one that answered last. */

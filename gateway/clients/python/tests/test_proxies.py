@@ -46,3 +46,8 @@ def test_no_proxy_is_understood_in_its_usual_spellings(network: Any) -> None:
         for value in naming + others:
             with patch.dict(os.environ, HTTPS_PROXY="proxy.test:3128", NO_PROXY=value, clear=True):
                 assert (proxy_for(httpx.URL(node)) is None) == (value in naming), value
+
+
+def test_an_invalid_proxy_is_refused(client: MakeClient, network: Any) -> None:
+    said = outcome(client, network["cases"][0], HTTPS_PROXY="ftp://ada:secret@proxy.test")
+    assert re.search(r"write it as http://HOST:PORT.* Nothing was sent\.$", said) and "secret" not in said

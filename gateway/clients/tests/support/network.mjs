@@ -66,7 +66,6 @@ export async function startNetwork() {
     ['https://denied.test', through, unsent('403.*NO_PROXY')],
     ['https://closed.test', through, unsent('Check HTTPS_PROXY')],
     ['https://psp.test', { CA, HTTPS_PROXY: dead }, unsent(`through the proxy ${dead}`)],
-    ['https://psp.test', { CA, HTTPS_PROXY: `ftp://${proxy}` }, unsent('write it as http://HOST:PORT')],
     ['https://psp.test', through, 'may have been applied', 'reset'],
     [`http://${plain}`, { CA }, '413.*client_max_body_size.*changed nothing', '413'],
     [`http://${plain}`, { CA }, '502.*A proxy.*may have been applied', '502'],
