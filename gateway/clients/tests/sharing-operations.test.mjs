@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { chromium } from 'playwright';
-import { isOtherOperation } from '../js/dist/sharing/operations.js';
+import { callOf, kindOf } from '../js/dist/sharing/operations.js';
 import { TokenHistory } from '../js/dist/sharing/tokens.js';
 import { logInAtNewSite } from './sharing/logged-in.mjs';
 import { storage } from './sharing/scripted.mjs';
@@ -16,14 +16,20 @@ test('an operation is a refresh by its name or its token', () => {
     JSON.parse(readFileSync(new URL('sharing/operations.json', import.meta.url), 'utf8'));
   const history = new TokenHistory();
   history.spendDropped(storage({ refresh: spent }), storage({ refresh: issued }), 0);
-  const isOther = ([path, body]) => isOtherOperation({
+  const isOther = ([path, body]) => ['other', 'batched'].includes(kindOf({
     url: `https://shop.example${path}`,
     method: 'POST',
     headers: { cookie: `refresh=${token}`, 'x-refresh-token': token },
     body: typeof body === 'string' ? body : JSON.stringify(body),
-  }, patterns, { state: storage({ refresh: token, token: plain }), histories: [history] });
+  }, patterns, { state: storage({ refresh: token, token: plain }), histories: [history] }));
   assert.deepEqual(refreshes.filter(isOther), []);
   assert.deepEqual(others.filter(isOther), others);
+});
+
+test('both packages identify a call alike', () => {
+  const { url, body, call } = JSON.parse(readFileSync(new URL('sharing/calls.json', import.meta.url))).canonical;
+  const request = { url, method: 'POST', headers: {}, body: JSON.stringify(body) };
+  assert.deepEqual(callOf(request, { state: storage({}), histories: [] }).sort(), call);
 });
 
 test('agents share the refresh at /graphql, and every other mutation reaches the site once', async (t) => {

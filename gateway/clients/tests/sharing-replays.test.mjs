@@ -2,7 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
+import { SessionApi } from '../js/dist/sharing/api.js';
 import { SITE, storage } from './sharing/scripted.mjs';
 import { EXPIRED, FIRST, base64, client, loggedIn, psp, refresh, scripted } from './sharing/scripted-logins.mjs';
 
@@ -306,4 +308,57 @@ test("a misspelt name is an error with similar ones, and a visitor's cookie gets
   await use(() => undefined, { by });
   assert.match(warnings.join(), /may begin logged out/);
   await assert.rejects(psp.use(name, { launch() {} }, assert.fail), /chromium\.launch/);
+});
+
+const CALLS = JSON.parse(readFileSync(new URL('sharing/calls.json', import.meta.url), 'utf8'));
+
+/** Runs `work` with the pages of two agents whose pattern matches a shared endpoint. */
+async function atEndpoint(work) {
+  const [{ use, site }, warnings] = [await loggedIn(), []];
+  const options = { refresh: '**/{api,session}', by: client((warning) => warnings.push(warning)) };
+  await use((first) => use((second) => work(first, second, site), options), options);
+  return warnings.join();
+}
+
+for (const [renewal, order] of CALLS.pairs) {
+  test(`endpoint: ${JSON.stringify(order)} always reaches the site`, () => atEndpoint(async (first, second, site) => {
+    const place = (page, id) => page.call(order, { refresh: null, id });
+    await place(first, randomUUID());
+    await place(second);
+    assert.equal(site.seen.length, 2);
+    await first.call(renewal, { access: EXPIRED });
+    await place(second);
+    assert.deepEqual([site.seen.length, second.token()], [4, FIRST]);
+    site.status = 422;
+    await place(first);
+    site.status = 200;
+    await first.call(renewal);
+    await second.call(renewal);
+    assert.deepEqual([site.seen.length, second.token()], [6, first.token()]);
+    assert.deepEqual(second.events, ['answer', 'answer']);
+  }));
+}
+
+test('endpoint: a refresh is still shared with an unnamed token, a varying body, or an agent of 0.10.0', async (t) => {
+  const shares = (call) => atEndpoint(async (first, second, site) => {
+    for (const [index, page] of [first, second].entries()) await call(page, index);
+    assert.deepEqual([site.seen.length, second.token(), first.events], [1, first.token(), ['answer']]);
+  });
+  await shares((page) => {
+    page.store = ({ next }) => page.set({ refresh: next });
+    return page.call({ id: '17' }, { refresh: null, next: randomUUID() });
+  });
+  await shares((page, attempt) => page.call({ attempt }, {}, '/session'));
+  await shares((page, attempt) => page.call({ method: 'refreshToken', attempt }));
+  const { storeAnswer } = SessionApi.prototype;
+  t.mock.method(SessionApi.prototype, 'storeAnswer', function (token, site, answer) {
+    const headers = answer.headers.filter(({ value }) => !value.startsWith('call '));
+    return storeAnswer.call(this, token, site, { ...answer, headers });
+  });
+  await shares((page) => page.call({ id: '17' }));
+});
+
+test('endpoint: a batch warns if it contains the refresh', async () => {
+  for (const batch of CALLS.batches) assert.match(await atEndpoint((page) => page.call(batch)), /combines the refresh/);
+  assert.doesNotMatch(await atEndpoint((page) => page.call({ query: '{ cart orders }' })), /combines/);
 });

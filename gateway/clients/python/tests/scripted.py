@@ -59,6 +59,9 @@ class Request:
         if answer.status == 200 and (token := json.loads(answer.body)["refresh"]):
             self.page.set(refresh=token)
 
+    async def pass_on(self) -> None:
+        await self.send()
+
     async def reload(self) -> None:
         self.page.events.append("reload")
 
@@ -92,6 +95,13 @@ class Page:
 
     async def refresh(self, host: str = SITE) -> None:
         await self.agent.handle(Request(self, host))
+
+    async def call(self, call: object, path: str = "/api", **members: object) -> None:
+        """Posts a call of calls.json. The site responds with `members`, and with a token unless they remove it."""
+        request, self.site.members = Request(self, SITE), members
+        body = json.dumps(call).replace("$TOKEN", request.token).replace("$NONCE", str(uuid.uuid4()))
+        request.content = SiteRequest(f"https://{SITE}{path}", "POST", {}, body)
+        await self.agent.handle(request)
 
     async def open(self, state: dict[str, Any], agent: Any) -> None:
         self.state, self.agent = state, agent

@@ -8,7 +8,7 @@ from playwright.sync_api import Browser
 from test_sharing import SUPPORT, MakeShop
 
 from psp_edge import PSP
-from psp_edge._sharing.operations import is_other_operation
+from psp_edge._sharing.operations import call_of, kind_of
 from psp_edge._sharing.tokens import Evidence, SiteRequest, TokenHistory
 from psp_edge._types import State
 
@@ -30,10 +30,16 @@ def test_an_operation_is_a_refresh_by_its_name_or_its_token() -> None:
     def is_other(path: str, body: object) -> bool:
         text = body if isinstance(body, str) else json.dumps(body)
         request = SiteRequest(f"https://shop.example{path}", "POST", headers, text)
-        return is_other_operation(request, cases["patterns"], evidence)
+        return kind_of(request, cases["patterns"], evidence) in ("other", "batched")
 
     assert [it for it in cases["refreshes"] if is_other(*it)] == []
     assert [it for it in cases["others"] if not is_other(*it)] == []
+
+
+def test_both_packages_identify_a_call_alike() -> None:
+    case = json.loads((SUPPORT.parent / "sharing/calls.json").read_text())["canonical"]
+    request = SiteRequest(case["url"], "POST", {}, json.dumps(case["body"]))
+    assert sorted(call_of(request, Evidence({"cookies": [], "origins": []}, []))) == case["call"]
 
 
 class TestGraphql:

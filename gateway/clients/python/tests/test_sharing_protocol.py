@@ -18,7 +18,7 @@ from urllib.parse import quote
 import pytest
 from scripted import SITE, Page, Request, Site, storage
 from shop import until
-from test_sharing import ask, cluster  # noqa: F401 (a fixture)
+from test_sharing import SUPPORT, ask, cluster  # noqa: F401 (a fixture)
 
 from psp_edge import PSP, AsyncPSP, NotLoggedInError, PSPError, PSPWarning
 from psp_edge._sharing.answers import SiteAnswer
@@ -957,3 +957,54 @@ async def test_a_misspelt_name_is_an_error_and_a_visitors_cookie_a_warning(login
     with pytest.warns(PSPWarning, match="may begin logged out"):
         async with login.use():
             pass
+
+
+CALLS = json.loads((SUPPORT.parent / "sharing/calls.json").read_text())
+
+
+@pytest.mark.parametrize(("renewal", "order"), CALLS["pairs"])
+@awaited
+async def test_another_call_at_the_endpoint_reaches_the_site(login: Login, renewal: object, order: object) -> None:
+    async with login.use(refresh="**/api") as first, login.use(refresh="**/api") as second:
+        await first.call(order, refresh=None, id=str(uuid.uuid4()))
+        await second.call(order, refresh=None)
+        assert len(login.site.seen) == 2
+        await first.call(renewal, access=EXPIRED)
+        with pytest.warns(PSPWarning, match="differs from the refresh"):
+            await second.call(order, refresh=None)
+        assert (len(login.site.seen), second.entries["refresh"]) == (4, FIRST)
+        login.site.status = 422
+        await first.call(order, refresh=None)
+        login.site.status = 200
+        await first.call(renewal)
+        await second.call(renewal)
+        assert (len(login.site.seen), second.entries, second.events) == (6, first.entries, ["answer", "answer"])
+
+
+@pytest.mark.parametrize(("path", "call"), [("/session", {}), ("/api", {"method": "refreshToken"})])
+@awaited
+async def test_a_varying_refresh_at_the_endpoint_is_shared(login: Login, path: str, call: dict[str, str]) -> None:
+    async with login.use(refresh=f"**{path}") as first, login.use(refresh=f"**{path}") as second:
+        for attempt, page in enumerate([first, second]):
+            await page.call({**call, "attempt": attempt}, path)
+        assert (len(login.site.seen), second.entries) == (1, first.entries)
+
+
+@awaited
+async def test_an_unnamed_token_at_the_endpoint_is_shared(login: Login) -> None:
+    token = str(uuid.uuid4())
+    async with login.use(refresh="**/api") as first, login.use(refresh="**/api") as second:
+        for page in (first, second):
+            page.on_answer = functools.partial(page.set, refresh=token)
+            await page.call({"id": "17"}, refresh=None, next=token)
+        assert (len(login.site.seen), first.events) == (1, ["answer"])
+
+
+@pytest.mark.parametrize("batch", CALLS["batches"])
+@awaited
+async def test_a_batched_refresh_at_the_endpoint_warns(login: Login, batch: object) -> None:
+    async with login.use(refresh="**/api") as page:
+        await page.call({"query": "{ cart orders }"})
+        with pytest.warns(PSPWarning, match="combines the refresh"):
+            await page.call(batch)
+        await page.call({"query": "mutation { refreshToken }"})

@@ -53,8 +53,8 @@ export class ScriptedDriver {
     this.state = { cookies: [], origins: [...others, ...storage({ ...this.entries, ...entries }).origins] };
   }
 
-  /** The page makes its refresh request. */
-  refresh(host = SITE) {
+  /** The page makes its refresh request. `overrides` make it another request. */
+  refresh(host = SITE, overrides = {}) {
     const [url, token] = [`https://${host}/refresh`, this.token()];
     return this.agent.handle({
       url, method: 'POST', headers: {}, body: `${this.field}=${token}`, pageHost: host,
@@ -69,7 +69,17 @@ export class ScriptedDriver {
         if (answer.status === 200) this.store(JSON.parse(textOf(answer)));
       },
       reload: async () => this.events.push('reload'),
+      ...overrides,
     });
+  }
+
+  /** The page posts a call of calls.json. The site responds with `members`, and with a token unless they remove it. */
+  call(call, members = {}, path = '/api') {
+    const [url, token] = [`https://${SITE}${path}`, this.token()];
+    const body = JSON.stringify(call).replace('$TOKEN', token).replace('$NONCE', randomUUID());
+    const send = async () => this.site.answer(url, token);
+    this.site.members = members;
+    return this.refresh(SITE, { url, body, send, pass: send });
   }
 
   async open(state, agent) {

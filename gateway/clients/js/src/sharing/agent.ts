@@ -8,11 +8,11 @@ import type { Capture, Generations, HeldRequest, Interceptor, UnsharedRequest } 
 import { GoodVersions } from './good-versions.js';
 import { LatePatterns } from './late-patterns.js';
 import { Logins, type Parts } from './logins.js';
-import { isOtherOperation } from './operations.js';
+import { type Kind, kindOf } from './operations.js';
 import { Parking } from './parking.js';
 import { PassedRequests } from './passed.js';
 import { Queue } from './queue.js';
-import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
+import { ADVICE, REASONS, notLoggedIn, redacted } from './reasons.js';
 import { Rotations } from './rotations.js';
 import { changedSites, saveChanges } from './saves.js';
 import { isSame } from './states.js';
@@ -105,7 +105,11 @@ export class Agent implements Interceptor {
   }
 
   async handle(request: HeldRequest): Promise<void> {
-    if (isOtherOperation(request, this.patterns(), this.#parts.copy.evidence())) return request.pass();
+    const kind = kindOf(request, this.patterns(), this.#parts.copy.evidence());
+    if (kind === 'other' || kind === 'batched') {
+      await request.pass();
+      return this.#warnIfBatched(kind, request.url);
+    }
     if (this.#queue.length >= MAX_HELD_REQUESTS) return request.abort();
     // An exclusive agent is alone, and saves before the next one loads.
     if (this.isExclusive && 'redirect' in request && !this.#parking.isActive) {
@@ -117,7 +121,7 @@ export class Agent implements Interceptor {
       // The request stays unanswered: an error could make the page log out, also at the site.
       if (this.#isSealed) return;
       this.#requireGuards();
-      await this.#rotations.handle(request);
+      await this.#rotations.handle(request, kind);
       if (this.#isWorking) await this.#note();
     });
     this.#parking.leave(request);
@@ -133,12 +137,19 @@ export class Agent implements Interceptor {
   }
 
   async contain(request: UnsharedRequest): Promise<void> {
-    if (isOtherOperation(request.content, this.patterns(), this.#parts.copy.evidence())) return;
+    const kind = kindOf(request.content, this.patterns(), this.#parts.copy.evidence());
+    if (kind === 'other' || kind === 'batched') return this.#warnIfBatched(kind, request.content.url);
     // An exclusive agent is alone, and saves before the next one loads.
     if (this.isExclusive) return this.#passed.add(request);
     if (this.#queue.length >= MAX_HELD_REQUESTS) return;
     const generations = this.generations();
     await this.#serve(() => containUnshared(this.#parts, request, generations));
+  }
+
+  async #warnIfBatched(kind: Kind, url: string): Promise<void> {
+    if (kind !== 'batched' || this.isExclusive) return;
+    await this.#serve(() => this.warn(`A request to ${redacted(url)} combines the refresh with other operations, so ` +
+      `it was not shared. That can log out the other agents. ${ADVICE.takeTurns}`));
   }
 
   /** Saves in the middle of long, shared work. A site that may have logged out is left to the last save. */
@@ -168,7 +179,7 @@ export class Agent implements Interceptor {
   }
 
   /** Runs the task of a refresh request in its turn. Its failure ends the work. */
-  #serve(task: () => Promise<void>): Promise<void> {
+  #serve(task: () => Promise<void> | void): Promise<void> {
     return this.#queue.run(async () => {
       if (this.#failure) return;
       try {

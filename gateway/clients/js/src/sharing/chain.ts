@@ -10,6 +10,8 @@ const HIDDEN = 'hidden ';
 /** The list keeps so many of its oldest and of its newest hashes. */
 const HIDDEN_KEPT = 32;
 const HIDDEN_DIGITS = 12;
+/** It begins the hash of the call that an answer belongs to. Release 0.10.0 neither writes nor reads it. */
+const CALL = 'call ';
 
 /** The Python package computes the same hash. */
 function hashOf(tokens: string[]): string {
@@ -21,21 +23,30 @@ function hiddenIn(stored: StoredAnswer[]): string[] {
   return list?.value.split(' ').slice(1) ?? [];
 }
 
-/** An answer as it is stored: with its time, and with the hashes of spent tokens. */
+/** An answer as it is stored: with its time, and with the hashes of its call and of spent tokens. */
 export function stamped(
   answer: SiteAnswer,
   request: SiteRequest,
-  { stored, before, nowMs }: { stored: StoredAnswer[]; before: StorageState; nowMs: number },
+  { stored, before, nowMs, call }: { stored: StoredAnswer[]; before: StorageState; nowMs: number; call?: string[] },
 ): SiteAnswer {
   const [spent, hidden, headers] = [replacedTokens(request, answer, before), hiddenIn(stored), [...answer.headers]];
   if (!headers.some(({ name }) => name === 'date')) {
     headers.push({ name: 'date', value: new Date(nowMs).toUTCString() });
   }
+  if (call) headers.push({ name: SPENT_HEADER, value: CALL + hashOf(call) });
   if (spent.length > 0) headers.push({ name: SPENT_HEADER, value: hashOf(spent) });
   if (!hasValues(before, spent)) hidden.push(hashOf(spent).slice(0, HIDDEN_DIGITS));
   if (hidden.length > 2 * HIDDEN_KEPT) hidden.splice(HIDDEN_KEPT, 1);
   if (hidden.length > 0) headers.push({ name: SPENT_HEADER, value: HIDDEN + hidden.join(' ') });
   return { ...answer, headers };
+}
+
+/** Whether there are stored answers, and all are known to belong to other calls. */
+export function isOtherCall(stored: StoredAnswer[], call: string[] | undefined): boolean {
+  if (!call || stored.length === 0) return false;
+  const own = CALL + hashOf(call);
+  return stored.every(({ headers }) =>
+    headers?.some(({ name, value }) => name === SPENT_HEADER && value.startsWith(CALL) && value !== own));
 }
 
 /** Whether a request has a spent token that a saved state may hide, also if its answer is no longer stored. */

@@ -4,9 +4,15 @@
 // refresh: a missed refresh ends in a visible logout, while a replayed mutation is lost silently.
 
 import { endpointOf, matches } from './patterns.js';
-import { type Evidence, type SiteRequest, carriedToken } from './tokens.js';
+import { type Evidence, type SiteRequest, carriedToken, fieldsWithoutTokens } from './tokens.js';
 
 type Call = Record<string, unknown>;
+
+/**
+ * A request to a `dedicated` URL is the refresh. One that is `named` like it, or is a `possible` one, has to prove that
+ * by its response. A `batched` refresh and `other` operations are never shared.
+ */
+export type Kind = 'dedicated' | 'named' | 'possible' | 'batched' | 'other';
 
 const NAME_FIELDS = ['operationName', 'method', 'action', 'operation', 'op'];
 const ID_FIELDS = ['doc_id', 'documentId', 'queryId', 'query_hash'];
@@ -26,6 +32,9 @@ const FILLER = /\b(get|new|exchange|my|current|web|silent|id|with|from|by|mutati
 const EXTRA_CHECK = /\b(validate|verify) (and|or)\b|\b(and|or) (validate|verify)\b/g;
 /** These operations take a refresh token and return no new one. */
 const NO_RENEWAL = /(log|sign) ?(out|off)|revoke|validate|verify|delete|blacklist/;
+const NONCE_NAME = /nonce|^_$|(request|mutation)_?id$/i;
+/** A time, or a long word with an inner digit. */
+const RANDOM = /(?<![\w.+/=:-])(?=[\w.+/=:-]*\d\w)[\w.+/=:-]{16,}|[\d.]{10,}/g;
 
 const has = (words: string, kind: RegExp) => words.search(kind) >= 0;
 
@@ -63,8 +72,8 @@ function keysOf(value: unknown): string[] {
   return /^\[[^\]{]/.test(text) ? [''] : text.match(/(?<=")[\w-]+(?=":)/g) ?? [];
 }
 
-/** The names of a call and of its arguments. Returns nothing if it runs several GraphQL fields. */
-function signatureOf(call: Call): { names: string[]; keys: string[] } | undefined {
+/** The names of a call and of its arguments. `isBatch` if it runs several GraphQL fields. */
+function signatureOf(call: Call): { names: string[]; keys: string[]; isBatch?: boolean } {
   const document = typeof call.query === 'string' ? call.query.replace(STRING_OR_COMMENT, '') : '';
   const outline = document.replace(/\([^()]*\)/g, ' ');
   const definitions = [...outline.matchAll(DEFINITION)];
@@ -74,7 +83,7 @@ function signatureOf(call: Call): { names: string[]; keys: string[] } | undefine
     const inline = document.match(/\([^()]*\)/g)?.join().match(/(?<![$\w])\w+(?=\s*:)/g) ?? [];
     const keys = [...inline, ...keysOf(call.variables)];
     // The field says what `mutation Refresh` refreshes.
-    return fields.length > 1 ? undefined : { names: [name.toLowerCase().replace(VERB, '') && name, ...fields], keys };
+    return { names: [name.toLowerCase().replace(VERB, '') && name, ...fields], keys, isBatch: fields.length > 1 };
   }
   const isWrapped = [...ENVELOPE, 'params'].some((it) => it in call);
   const names = NAME_FIELDS.filter((it) => isWrapped || it !== 'method' || !MANNER.test(String(call[it])))
@@ -112,22 +121,36 @@ function fixesOperation(pattern: string, url: string): boolean {
     pattern.includes(name) && !matches(pattern, endpointOf(url) + search.replaceAll(name, '')));
 }
 
-/** Whether a request that matches one of `patterns` has any other operation than the refresh of the login. */
-export function isOtherOperation(request: SiteRequest, patterns: string[], evidence: Evidence): boolean {
+/** What a request that matches one of `patterns` seems to be, before it is sent. */
+export function kindOf(request: SiteRequest, patterns: string[], evidence: Evidence): Kind {
   const { pathname } = new URL(request.url);
-  if (REFRESH_PATH.test(pathname)) return false;
+  if (REFRESH_PATH.test(pathname)) return 'dedicated';
   // A browser may withhold the body of an upload.
-  if (!request.body && request.headers['content-type']?.startsWith('multipart/')) return true;
+  if (!request.body && request.headers['content-type']?.startsWith('multipart/')) return 'other';
   const calls = callsOf(request);
-  if (calls.length === 1 && patterns.some((it) => fixesOperation(it, request.url))) return false;
-  if (calls.length === 0) return GRAPHQL_PATH.test(pathname);
-  return !calls.every(([call, body]) => {
-    const signature = signatureOf(call);
-    if (!signature) return false;
-    const names = signature.names.map(wordsOf);
-    if (names.length === 0 && !GRAPHQL_PATH.test(pathname) && !ENVELOPE.some((it) => it in call)) return true;
-    if (names.some((it) => NO_RENEWAL.test(it))) return false;
+  if (calls.length === 1 && patterns.some((it) => fixesOperation(it, request.url))) return 'dedicated';
+  if (calls.length === 0) calls.push([{}, '']);
+  const kinds = calls.map(([call, body]): Kind => {
+    const { names, keys, isBatch } = signatureOf(call);
+    if (names.length === 0 && !GRAPHQL_PATH.test(pathname) && !ENVELOPE.some((it) => it in call)) {
+      return [VERB, CREDENTIAL].some((it) => has(wordsOf(pathname), it)) ? 'dedicated' : 'possible';
+    }
+    const renewing = names.map(wordsOf).filter((it) => !NO_RENEWAL.test(it));
     const carried = carriedToken({ ...request, body }, evidence);
-    return carried === 'refresh' || names.some((it) => isNamedLikeRefresh(it, signature.keys, carried === 'other'));
+    const isNamed = renewing.some((it) => isNamedLikeRefresh(it, isBatch ? [] : keys, carried === 'other'));
+    if (!isNamed && carried !== 'refresh') return 'other';
+    if (isBatch) return 'batched';
+    if (renewing.length < names.length) return 'other';
+    return isNamed ? 'named' : 'possible';
   });
+  return kinds.reduce((all, kind) => (all === kind ? all : 'batched'));
+}
+
+/** What makes two requests the same call: method, query and body, without tokens and nonces. Python's is the same. */
+export function callOf(request: SiteRequest, evidence: Evidence): string[] {
+  const [keys, selectors] = [keysOf(request.body), ['id', 'sha256Hash', ...ID_FIELDS, ...NAME_FIELDS]];
+  const fields = fieldsWithoutTokens(request, evidence)
+    .filter(({ name }) => !NONCE_NAME.test(name) && !(name === 'id' && keys.includes('jsonrpc')))
+    .map(({ name, value }) => `${name}=${selectors.includes(name) ? value : value.replace(RANDOM, '*')}`);
+  return [request.method, ...keys, ...fields];
 }

@@ -6,14 +6,18 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { PSPError, hasCode } from '../errors.js';
 import type { StorageState } from '../types.js';
 import { type SiteAnswer, bridge, portable } from './answers.js';
-import { hasHiddenSpent, hasNewestToken, isSpentByGuess, spentAt, stamped } from './chain.js';
+import { hasHiddenSpent, hasNewestToken, isOtherCall, isSpentByGuess, spentAt, stamped } from './chain.js';
 import type { HeldRequest } from './driver.js';
 import type { Logins, Parts } from './logins.js';
-import { matches } from './patterns.js';
+import { type Kind, callOf } from './operations.js';
+import { endpointOf, matches } from './patterns.js';
 import { ADVICE, REASONS, notLoggedIn, notSent, redacted } from './reasons.js';
 import { divergence, dropsChanges } from './replayed.js';
 import { hostOf, isSame, partOf } from './states.js';
-import { NO_GENERATION, Step, dateOf, hasExpired, replacedTokens, spendsNothing } from './tokens.js';
+import {
+  NO_GENERATION, SHORT_GRACE_MS, Step, dateOf, hasExpired, hasValues, isRefreshToken, keepsLogin, newSecrets,
+  replacedTokens, spendsNothing,
+} from './tokens.js';
 import { containUnshared } from './unshared.js';
 
 /** How long a page may take to store an answer. After that, other agents go on with the stored answer. */
@@ -34,7 +38,11 @@ interface Refresh {
   generation: number;
   /** Whether its page belongs to the site. */
   isOwnSite: boolean;
+  kind: Kind;
+  /** Set if its URL may serve other calls, too. */
+  call?: string[];
   isSent: boolean;
+  isAnswered?: boolean;
   /** Whether its token is older than its page seemed to be. The saved state may hide the same token. */
   isMisjudged?: boolean;
   /** It comes last, because the user may turn a warning into an error. */
@@ -51,7 +59,7 @@ interface Replay {
 }
 
 type Plan =
-  | { kind: 'send' | 'restore' | 'done' }
+  | { kind: 'send' | 'pass' | 'restore' | 'done' }
   | Replay
   | { kind: 'login'; reason: string };
 
@@ -81,8 +89,8 @@ export class Rotations {
   }
 
   /** Ends a request, or replaces its page. Throws if the agent cannot go on. */
-  async handle(request: HeldRequest): Promise<void> {
-    const refresh = await this.#identify(request);
+  async handle(request: HeldRequest, kind: Kind): Promise<void> {
+    const refresh = await this.#identify(request, kind);
     if (!refresh) return request.pass();
     if (request.isUnguarded && !this.#parts.settings.isExclusive) {
       refresh.warning = `If this process dies, its browser may still send the token to ${redacted(request.url)}. ` +
@@ -133,7 +141,7 @@ export class Rotations {
   }
 
   /** Finds a request's site, and stores pattern and group. Returns nothing if it spends no token of the session. */
-  async #identify(request: HeldRequest): Promise<Refresh | undefined> {
+  async #identify(request: HeldRequest, kind: Kind): Promise<Refresh | undefined> {
     const { api, copy, settings } = this.#parts;
     if (spendsNothing(request) || !copy.sites.body.id) return undefined;
     const site = await copy.resolve(hostOf(request.url));
@@ -149,7 +157,8 @@ export class Rotations {
     const isGrouped = copy.groupOf(site).includes(pageSite);
     if (!isGrouped && copy.has(pageSite)) copy.sites = await api.configure(site, { group: [site, pageSite] });
     const generation = copy.history(site).generationOf(request, request.generations.get(site) ?? 0);
-    return { request, site, generation, isOwnSite: site === pageSite, isSent: false };
+    const call = kind === 'dedicated' ? undefined : callOf(request, copy.evidence());
+    return { request, site, generation, kind, call, isOwnSite: site === pageSite, isSent: false };
   }
 
   async #decide(refresh: Refresh): Promise<void> {
@@ -161,6 +170,7 @@ export class Rotations {
       plan = await lock.hold(({ token }) => this.#decideLocked(refresh, token));
     }
     if (plan.kind === 'replay') await this.#replay(refresh, plan);
+    else if (plan.kind === 'pass') await refresh.request.pass();
     else if (plan.kind === 'login') await this.#awaitLogin(site, plan.reason);
     else if (plan.kind === 'restore') {
       const isTabBehind = copy.groupOf(site).some((it) =>
@@ -204,7 +214,14 @@ export class Rotations {
     if (generation === to && hasHiddenSpent(answers, request)) return { kind: 'login', reason: REASONS.unsaved };
     if (generation === to) return isSent ? { kind: 'login', reason: REASONS.interrupted } : { kind: 'send' };
     const missed = answers.filter((it) => it.generation > generation);
-    const answer = bridge(missed, request.url, { from: generation, to });
+    const here = answers.filter(({ url }) => endpointOf(url) === endpointOf(request.url));
+    if (refresh.kind === 'possible' && !isSent && isOtherCall(here, refresh.call)) {
+      refresh.warning = `A request to ${redacted(request.url)} differs from the refresh, so it went to the site with ` +
+        'an outdated login. If that logs agents out, use `exclusive` in every agent.';
+      return { kind: 'pass' };
+    }
+    const own = missed.filter((it) => !isOtherCall([it], refresh.call));
+    const answer = bridge(own, request.url, { from: generation, to });
     // A page that refreshes only once would log out with an expired token. After a restore, its own request goes out.
     const isGuess = isSpentByGuess(missed, request);
     const isExpired = (isGuess || !refresh.isMisjudged) && missed.slice(-1).some((it) => hasExpired(it, Date.now()));
@@ -220,7 +237,7 @@ export class Rotations {
 
   async #send(refresh: Refresh, token: string): Promise<Plan> {
     const { api, lock, copy, settings } = this.#parts;
-    const { request, site, generation } = refresh;
+    const { request, site, generation, call } = refresh;
     if ('redirect' in request) {
       refresh.isSent = true;
       await containUnshared(this.#parts, request.redirect, new Map([...copy.generations, [site, generation]]));
@@ -242,9 +259,15 @@ export class Rotations {
       await (sent === 'not_sent' ? request.abort() : request.answer(portable(sent), refresh.isOwnSite));
       return { kind: 'done' };
     }
-    if (sent.status < 200 || sent.status > 299) return { kind: 'login', reason: REASONS.refused(sent.status) };
-    const answer = portable(sent);
-    const isStored = await this.#store(token, site, stamped(answer, request, { stored, before, nowMs: Date.now() }));
+    const [answer, nowMs, isRefused] = [portable(sent), Date.now(), sent.status < 200 || sent.status > 299];
+    const isOther = refresh.kind === 'possible' && isOtherCall(stored, call);
+    if (call && (!isRefused || isOther) && !(await this.#hasRotated(refresh, answer, before))) {
+      // The page has its answer, so the request must not be decided again.
+      copy.sites = (await api.cancelRefresh(token, site).catch(unlessLockLost)) ?? copy.sites;
+      return { kind: 'done' };
+    }
+    if (isRefused) return { kind: 'login', reason: REASONS.refused(sent.status) };
+    const isStored = await this.#store(token, site, stamped(answer, request, { stored, before, nowMs, call }));
     const state = await this.#deliver(refresh, answer, generation + 1, before);
     const isRecognizable = isStored && replacedTokens(request, answer, before).length > 0;
     if (state && !isRecognizable && !settings.isExclusive && new Step(request, answer, before).isHiddenIn(state)) {
@@ -269,6 +292,21 @@ export class Rotations {
       request.advance(member, copy.generation(member));
     }
     return { kind: 'done' };
+  }
+
+  /** Whether an answer replaces a credential. Unless its fields show that, the page gets it, and the storage tells. */
+  async #hasRotated(refresh: Refresh, answer: SiteAnswer, before: StorageState): Promise<boolean> {
+    const { request, site } = refresh;
+    const secrets = newSecrets(request, answer, before);
+    if (secrets.some(isRefreshToken) || replacedTokens(request, answer, before).length > 0) return true;
+    // Its page may store the token late, or encrypted.
+    if (refresh.kind === 'named' && new Step(request, answer, before).proofs.length > 0) return true;
+    await request.answer(answer, refresh.isOwnSite);
+    refresh.isAnswered = true;
+    if (secrets.length === 0) return false;
+    await sleep(SHORT_GRACE_MS);
+    const state = await this.#read(site);
+    return !keepsLogin(before, state) && secrets.some(({ value }) => hasValues(state, [value]));
   }
 
   /** Returns false for an answer that is above the server's limits. */
@@ -328,7 +366,7 @@ export class Rotations {
     this.#befores.set(site, before);
     this.#answered.set(site, [...step.answered]);
     this.#repairs = [];
-    await request.answer(answer, refresh.isOwnSite);
+    if (!refresh.isAnswered) await request.answer(answer, refresh.isOwnSite);
     const start = performance.now();
     for (let pause = 10; ; pause = Math.min(2 * pause, MAX_POLL_MS)) {
       await sleep(pause);
@@ -432,6 +470,6 @@ export class Rotations {
   }
 }
 
-function unlessLockLost(error: unknown): void {
+function unlessLockLost(error: unknown): undefined {
   if (!hasCode(error, 'lock_lost')) throw error;
 }

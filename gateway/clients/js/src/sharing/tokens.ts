@@ -15,7 +15,7 @@ const MAX_DEPTH = 24;
 /** How many spent and new values of a site are remembered. */
 const MAX_VALUES = 1_024;
 /** The time that a live page gets to store an answer that cannot be found in its storage. */
-const SHORT_GRACE_MS = 300;
+export const SHORT_GRACE_MS = 300;
 const LONG_GRACE_MS = 3_000;
 /** How long an answer that names no end counts as good. */
 const ASSUMED_LIFE_MS = 30_000;
@@ -102,7 +102,7 @@ const valuesOf = (fields: Field[]) => fields.map(({ value }) => value);
 const storedValues = (state: StorageState) => new Set(valuesOf(stateFields(state)));
 /** A small number or a time is no token, whatever its name. */
 const isDistinct = (value: string) => !/^(\d{1,7}|[12]\d{9}(\d{3})?|\d{4}-\d\d-\d\dT.*)$/.test(value);
-const isRefreshToken = ({ name, value }: Field) => REFRESH_NAME.test(name) && isDistinct(value);
+export const isRefreshToken = ({ name, value }: Field) => REFRESH_NAME.test(name) && isDistinct(value);
 const isPlainToken = ({ name, value }: Field) => name.toLowerCase() === 'token' && isDistinct(value);
 const isSecret = ({ name, value }: Field) =>
   value.length >= SECRET_LENGTH || (SECRET_NAME.test(name) && isDistinct(value));
@@ -121,11 +121,22 @@ export interface Evidence {
   histories: TokenHistory[];
 }
 
-/** The kind of stored, spent or issued token in the body or the query: `refresh` if either side names it like one. */
-export function carriedToken(request: SiteRequest, { state, histories }: Evidence): 'refresh' | 'other' | undefined {
-  const sent = sentFields({ ...request, headers: {} });
-  const known = [...stateFields(state), ...histories.flatMap((it) => it.fields())]
+function knownFields({ state, histories }: Evidence): Field[] {
+  return [...stateFields(state), ...histories.flatMap((it) => it.fields())]
     .filter(({ value }) => value.length >= SECRET_LENGTH);
+}
+
+/** The fields of the body and the query, with `*` in the place of each token. */
+export function fieldsWithoutTokens(request: SiteRequest, evidence: Evidence): Field[] {
+  const tokens = valuesOf(knownFields(evidence).filter(({ name }) => SECRET_NAME.test(name)));
+  return sentFields({ ...request, headers: {} }).map(({ name, value }) =>
+    ({ name, value: SECRET_NAME.test(name) ? '*' : tokens.reduce((text, it) => text.replaceAll(it, '*'), value) }));
+}
+
+/** The kind of stored, spent or issued token in the body or the query: `refresh` if either side names it like one. */
+export function carriedToken(request: SiteRequest, evidence: Evidence): 'refresh' | 'other' | undefined {
+  const sent = sentFields({ ...request, headers: {} });
+  const known = knownFields(evidence);
   const isSent = ({ value }: Field) => sent.some((it) => it.value.includes(value));
   const named = valuesOf(sent.filter(isRefreshToken));
   if (known.some((it) => named.includes(it.value) || (isRefreshToken(it) && isSent(it)))) return 'refresh';
@@ -156,6 +167,13 @@ export function replacedTokens(request: SiteRequest, answer: SiteAnswer, before:
 /** The refresh tokens that an answer has for the page's script. */
 export function issuedTokens(answer: SiteAnswer): string[] {
   return valuesOf(answeredFields(answer).filter(isRefreshToken));
+}
+
+/** The secrets of an answer that neither its request nor the state `before` had. */
+export function newSecrets(request: SiteRequest, answer: SiteAnswer, before: StorageState): Field[] {
+  const old = new Set(valuesOf([...sentFields(request), ...sentCookies(request), ...stateFields(before)]));
+  return [...answeredFields(answer), ...pairFields(headerOf(answer, 'set-cookie').map(cookiePair))]
+    .filter((it) => isSecret(it) && !old.has(it.value));
 }
 
 export function hasRefreshToken(state: StorageState): boolean {

@@ -13,11 +13,11 @@ from .driver import Capture, Generations, HeldRequest, UnsharedRequest
 from .good_versions import GoodVersions
 from .late_patterns import LatePatterns
 from .logins import Logins, Parts
-from .operations import is_other_operation
+from .operations import Kind, kind_of
 from .parking import Parking
 from .passed import PassedRequests
 from .queue import Queue
-from .reasons import Advice, Reason, not_logged_in
+from .reasons import Advice, Reason, not_logged_in, redacted
 from .rotations import Rotations
 from .saves import changed_sites, save_changes
 from .states import is_same, unique
@@ -96,8 +96,10 @@ class Agent:
             pass
 
     async def handle(self, request: HeldRequest) -> None:
-        if is_other_operation(request.content, self.patterns(), self._copy.evidence()):
-            return await request.pass_on()
+        kind = kind_of(request.content, self.patterns(), self._copy.evidence())
+        if kind in ("other", "batched"):
+            await request.pass_on()
+            return await self._warn_if_batched(kind, request.content.url)
         if self._queue.length >= _MAX_HELD_REQUESTS:
             return await request.abort()
         # An exclusive agent is alone, and saves before the next one loads.
@@ -110,7 +112,7 @@ class Agent:
             if self._is_sealed:
                 return
             self._require_guards()
-            await self._rotations.handle(request)
+            await self._rotations.handle(request, kind)
             if self._is_working:
                 await self._note()
 
@@ -128,7 +130,9 @@ class Agent:
             self._parking.resume()
 
     async def contain(self, request: UnsharedRequest) -> None:
-        if is_other_operation(request.content, self.patterns(), self._copy.evidence()):
+        kind = kind_of(request.content, self.patterns(), self._copy.evidence())
+        if kind in ("other", "batched"):
+            await self._warn_if_batched(kind, request.content.url)
             return
         # An exclusive agent is alone, and saves before the next one loads.
         if self.is_exclusive:
@@ -136,6 +140,16 @@ class Agent:
         elif self._queue.length < _MAX_HELD_REQUESTS:
             generations = self.generations()
             await self._serve(lambda: contain_unshared(self._parts, request, generations))
+
+    async def _warn_if_batched(self, kind: Kind, url: str) -> None:
+        async def warn() -> None:
+            self.warn(
+                f"A request to {redacted(url)} combines the refresh with other operations, so it was not shared. "
+                f"That can log out the other agents. {Advice.TAKE_TURNS}"
+            )
+
+        if kind == "batched" and not self.is_exclusive:
+            await self._serve(warn)
 
     async def _serve(self, task: Callable[[], Awaitable[None]]) -> None:
         """Runs the task of a refresh request in its turn. Its failure ends the work."""

@@ -14,6 +14,8 @@ _HIDDEN = "hidden "
 _HIDDEN_KEPT = 32
 """The list keeps so many of its oldest and of its newest hashes."""
 _HIDDEN_DIGITS = 12
+_CALL = "call "
+"""It begins the hash of the call that an answer belongs to. Release 0.10.0 neither writes nor reads it."""
 
 
 def _hash_of(tokens: set[str]) -> str:
@@ -27,12 +29,20 @@ def _hidden_in(stored: list[dict[str, Any]]) -> list[str]:
 
 
 def stamped(
-    answer: SiteAnswer, request: SiteRequest, *, stored: list[dict[str, Any]], before: State, now: float
+    answer: SiteAnswer,
+    request: SiteRequest,
+    *,
+    stored: list[dict[str, Any]],
+    before: State,
+    now: float,
+    call: set[str] | None = None,
 ) -> SiteAnswer:
-    """An answer as it is stored: with its time, and with the hashes of spent tokens."""
+    """An answer as it is stored: with its time, and with the hashes of its call and of spent tokens."""
     spent, hidden, headers = replaced_tokens(request, answer, before), _hidden_in(stored), list(answer.headers)
     if "date" not in dict(headers):
         headers.append(("date", formatdate(now, usegmt=True)))
+    if call:
+        headers.append((SPENT_HEADER, _CALL + _hash_of(call)))
     if spent:
         headers.append((SPENT_HEADER, _hash_of(spent)))
     if not has_values(before, spent):
@@ -42,6 +52,15 @@ def stamped(
     if hidden:
         headers.append((SPENT_HEADER, _HIDDEN + " ".join(hidden)))
     return replace(answer, headers=headers)
+
+
+def is_other_call(stored: list[dict[str, Any]], call: set[str] | None) -> bool:
+    """Whether there are stored answers, and all are known to belong to other calls."""
+    if not call or not stored:
+        return False
+    own = _CALL + _hash_of(call)
+    stamps = [[it["value"] for it in answer.get("headers", []) if it["name"] == SPENT_HEADER] for answer in stored]
+    return all(any(it.startswith(_CALL) and it != own for it in values) for values in stamps)
 
 
 def has_hidden_spent(stored: list[dict[str, Any]], request: SiteRequest) -> bool:

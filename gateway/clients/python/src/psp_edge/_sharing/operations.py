@@ -7,11 +7,15 @@ refresh: a missed refresh ends in a visible logout, while a replayed mutation is
 import json
 import re
 from dataclasses import replace
-from typing import Any
+from typing import Any, Literal
 from urllib.parse import parse_qsl, urlsplit
 
 from .patterns import endpoint_of, matches
-from .tokens import Evidence, SiteRequest, carried_token
+from .tokens import Evidence, SiteRequest, carried_token, fields_without_tokens
+
+Kind = Literal["dedicated", "named", "possible", "batched", "other"]
+"""A request to a `dedicated` URL is the refresh. One that is `named` like it, or is a `possible` one, has to prove that
+by its response. A `batched` refresh and `other` operations are never shared."""
 
 _NAME_FIELDS = ("operationName", "method", "action", "operation", "op")
 _ID_FIELDS = ("doc_id", "documentId", "queryId", "query_hash")
@@ -31,6 +35,9 @@ _FILLER = re.compile(r"\b(get|new|exchange|my|current|web|silent|id|with|from|by
 _EXTRA_CHECK = re.compile(r"\b(validate|verify) (and|or)\b|\b(and|or) (validate|verify)\b")
 _NO_RENEWAL = re.compile(r"(log|sign) ?(out|off)|revoke|validate|verify|delete|blacklist")
 """These operations take a refresh token and return no new one."""
+_NONCE_NAME = re.compile(r"(?i)nonce|^_$|(request|mutation)_?id$")
+_RANDOM = re.compile(r"(?a)(?<![\w.+/=:-])(?=[\w.+/=:-]*\d\w)[\w.+/=:-]{16,}|[\d.]{10,}")
+"""A time, or a long word with an inner digit."""
 
 
 def _calls_of(request: SiteRequest) -> list[tuple[dict[str, Any], str]]:
@@ -69,8 +76,8 @@ def _keys_of(value: object) -> list[str]:
     return [""] if re.match(r"\[[^\]{]", text) else re.findall(r'"([\w-]+)":', text)
 
 
-def _signature_of(call: dict[str, Any]) -> tuple[list[str], list[str]] | None:
-    """The names of a call and of its arguments. Returns nothing if it runs several GraphQL fields."""
+def _signature_of(call: dict[str, Any]) -> tuple[list[str], list[str], bool]:
+    """The names of a call and of its arguments, and whether it runs several GraphQL fields."""
     document = _STRING_OR_COMMENT.sub("", call["query"]) if isinstance(call.get("query"), str) else ""
     outline = re.sub(r"\([^()]*\)", " ", document)
     if definitions := list(_DEFINITION.finditer(outline)):
@@ -79,12 +86,12 @@ def _signature_of(call: dict[str, Any]) -> tuple[list[str], list[str]] | None:
         inline = re.findall(r"(?<![$\w])\w+(?=\s*:)", "".join(re.findall(r"\([^()]*\)", document)))
         keys = inline + _keys_of(call.get("variables"))
         # The field says what `mutation Refresh` refreshes.
-        return None if len(fields) > 1 else (["" if _VERB.fullmatch(name.lower()) else name, *fields], keys)
+        return ["" if _VERB.fullmatch(name.lower()) else name, *fields], keys, len(fields) > 1
     is_wrapped = "params" in call or not _ENVELOPE.isdisjoint(call)
     named = [it for it in _NAME_FIELDS if isinstance(call.get(it), str) and call[it]]
     names = [call[it] for it in named if is_wrapped or it != "method" or not _MANNER.search(call[it])]
     rest = [it for it in call if it not in ("query", *_NAME_FIELDS)]
-    return names, _keys_of(call.get("variables", call.get("params"))) if is_wrapped else rest
+    return names, _keys_of(call.get("variables", call.get("params"))) if is_wrapped else rest, False
 
 
 def _words_of(name: str) -> str:
@@ -121,29 +128,45 @@ def _fixes_operation(pattern: str, url: str) -> bool:
     )
 
 
-def is_other_operation(request: SiteRequest, patterns: list[str], evidence: Evidence) -> bool:
-    """Whether a request that matches one of `patterns` has any other operation than the refresh of the login."""
+def kind_of(request: SiteRequest, patterns: list[str], evidence: Evidence) -> Kind:
+    """What a request that matches one of `patterns` seems to be, before it is sent."""
     path = urlsplit(request.url).path
     if _REFRESH_PATH.search(path):
-        return False
+        return "dedicated"
     # A browser may withhold the body of an upload.
     if not request.body and request.headers.get("content-type", "").startswith("multipart/"):
-        return True
+        return "other"
     calls = _calls_of(request)
     if len(calls) == 1 and any(_fixes_operation(it, request.url) for it in patterns):
-        return False
+        return "dedicated"
 
-    def is_refresh(call: dict[str, Any], body: str) -> bool:
-        if not (signature := _signature_of(call)):
-            return False
-        names, keys = list(map(_words_of, signature[0])), signature[1]
+    def kind(call: dict[str, Any], body: str) -> Kind:
+        names, keys, is_batch = _signature_of(call)
         if not names and not _GRAPHQL_PATH.search(path) and _ENVELOPE.isdisjoint(call):
-            return True
-        if any(map(_NO_RENEWAL.search, names)):
-            return False
+            return "dedicated" if any(it.search(_words_of(path)) for it in (_VERB, _CREDENTIAL)) else "possible"
+        renewing = [it for it in map(_words_of, names) if not _NO_RENEWAL.search(it)]
         carried = carried_token(replace(request, body=body), evidence)
-        return carried == "refresh" or any(
-            _is_named_like_refresh(it, keys, has_credential=carried == "other") for it in names
+        is_named = any(
+            _is_named_like_refresh(it, [] if is_batch else keys, has_credential=carried == "other") for it in renewing
         )
+        if not is_named and carried != "refresh":
+            return "other"
+        if is_batch:
+            return "batched"
+        if len(renewing) < len(names):
+            return "other"
+        return "named" if is_named else "possible"
 
-    return not all(is_refresh(*it) for it in calls or [({}, "")])
+    kinds = {kind(*it) for it in calls or [({}, "")]}
+    return kinds.pop() if len(kinds) == 1 else "batched"
+
+
+def call_of(request: SiteRequest, evidence: Evidence) -> set[str]:
+    """What makes two requests the same call: method, query and body, without tokens and nonces. As in JavaScript."""
+    keys, selectors = _keys_of(request.body), ("id", "sha256Hash", *_ID_FIELDS, *_NAME_FIELDS)
+    fields = [
+        f"{name}={value if name in selectors else _RANDOM.sub('*', value)}"
+        for name, value in fields_without_tokens(request, evidence)
+        if not _NONCE_NAME.search(name) and not (name == "id" and "jsonrpc" in keys)
+    ]
+    return {request.method, *keys, *fields}

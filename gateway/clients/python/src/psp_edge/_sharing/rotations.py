@@ -11,14 +11,26 @@ from typing import Literal
 from .._errors import PSPError
 from .._types import State
 from .answers import SiteAnswer, bridge, from_json
-from .chain import has_hidden_spent, has_newest_token, is_spent_by_guess, spent_at, stamped
+from .chain import has_hidden_spent, has_newest_token, is_other_call, is_spent_by_guess, spent_at, stamped
 from .driver import HeldRequest
 from .logins import Logins, Parts
-from .patterns import matches
+from .operations import Kind, call_of
+from .patterns import endpoint_of, matches
 from .reasons import Advice, Reason, not_logged_in, not_sent, redacted
 from .replayed import Replayed, divergence, drops_changes
 from .states import host_of, part_of
-from .tokens import NO_GENERATION, Step, date_of, has_expired, replaced_tokens, spends_nothing
+from .tokens import (
+    NO_GENERATION,
+    SHORT_GRACE,
+    Step,
+    date_of,
+    has_expired,
+    has_values,
+    keeps_login,
+    new_secrets,
+    replaced_tokens,
+    spends_nothing,
+)
 from .unshared import contain_unshared
 
 _STORE_TIMEOUT = 5.0
@@ -43,7 +55,11 @@ class _Refresh:
     generation: int
     is_own_site: bool
     """Whether its page belongs to the site."""
+    kind: Kind
+    call: set[str] | None
+    """Set if its URL may serve other calls, too."""
     is_sent: bool = False
+    is_answered: bool = False
     is_misjudged: bool = False
     """Whether its token is older than its page seemed to be. The saved state may hide the same token."""
     warning: str | None = None
@@ -70,7 +86,7 @@ class _Unshown:
     to: int
 
 
-_Plan = Literal["send", "restore", "done"] | _Replay | _Login
+_Plan = Literal["send", "pass", "restore", "done"] | _Replay | _Login
 
 
 class Rotations:
@@ -95,9 +111,9 @@ class Rotations:
         self._repairs: list[float] = []
         """The times of the last repairs."""
 
-    async def handle(self, request: HeldRequest) -> None:
+    async def handle(self, request: HeldRequest, kind: Kind) -> None:
         """Ends a request, or replaces its page. Raises if the agent cannot go on."""
-        refresh = await self._identify(request)
+        refresh = await self._identify(request, kind)
         if not refresh:
             return await request.pass_on()
         if request.is_unguarded and not self._settings.is_exclusive:
@@ -157,7 +173,7 @@ class Rotations:
         while self._overwrites:
             self._api.warn(self._overwrites.pop(0))
 
-    async def _identify(self, request: HeldRequest) -> _Refresh | None:
+    async def _identify(self, request: HeldRequest, kind: Kind) -> _Refresh | None:
         """Finds a request's site, and stores pattern and group. Returns None if it spends no token of the session."""
         copy, content = self._copy, request.content
         if spends_nothing(content) or not copy.sites.id:
@@ -177,7 +193,8 @@ class Rotations:
         if page_site not in copy.group_of(site) and copy.has(page_site):
             copy.sites = await self._api.configure(site, group=[site, page_site])
         generation = copy.history(site).generation_of(content, request.generations.get(site, 0))
-        return _Refresh(request, site, generation, is_own_site=site == page_site)
+        call = None if kind == "dedicated" else call_of(content, copy.evidence())
+        return _Refresh(request, site, generation, is_own_site=site == page_site, kind=kind, call=call)
 
     async def _decide(self, refresh: _Refresh) -> None:
         copy, request, site = self._copy, refresh.request, refresh.site
@@ -190,6 +207,8 @@ class Rotations:
             await self._replay(refresh, plan)
         elif isinstance(plan, _Login):
             await self._await_login(site, plan.reason)
+        elif plan == "pass":
+            await request.pass_on()
         elif plan == "restore":
             is_tab_behind = any(request.generations.get(it, 0) < copy.generation(it) for it in copy.group_of(site))
             if is_tab_behind and not copy.is_behind(site) and not refresh.is_sent:
@@ -235,7 +254,15 @@ class Rotations:
             return _Login(Reason.INTERRUPTED) if refresh.is_sent else "send"
         later = [it for it in stored if it["generation"] > generation]
         missed, is_guess = list(map(from_json, later)), is_spent_by_guess(later, request.content)
-        answer = bridge(stored, request.content.url, after=generation, to=status.generation)
+        here = [it for it in stored if endpoint_of(it["url"]) == endpoint_of(request.content.url)]
+        if refresh.kind == "possible" and not refresh.is_sent and is_other_call(here, refresh.call):
+            refresh.warning = (
+                f"A request to {redacted(request.content.url)} differs from the refresh, so it went to the site with "
+                "an outdated login. If that logs agents out, use `exclusive` in every agent."
+            )
+            return "pass"
+        own = [it for it in later if not is_other_call([it], refresh.call)]
+        answer = bridge(own, request.content.url, after=generation, to=status.generation)
         # A page that refreshes only once would log out with an expired token. After a restore, its own request leaves.
         is_expired = (is_guess or not refresh.is_misjudged) and any(has_expired(it, time.time()) for it in missed[-1:])
         if is_expired and status.saved_generation == status.generation and not refresh.is_misjudged:
@@ -273,10 +300,22 @@ class Rotations:
                 refresh.warning = not_sent(request.content.url, request.why_not_sent)
             await (request.abort() if isinstance(sent, str) else request.answer(sent, refresh.is_own_site))
             return "done"
-        if not 200 <= sent.status < 300:
+        is_refused = not 200 <= sent.status < 300
+        is_other = refresh.kind == "possible" and is_other_call(stored, refresh.call)
+        if refresh.call and (not is_refused or is_other) and not await self._has_rotated(refresh, sent, before):
+            try:
+                copy.sites = await api.cancel_refresh(token, site)
+            except PSPError as error:
+                # The page has its answer, so the request must not be decided again.
+                if error.code != "lock_lost":
+                    raise
+            return "done"
+        if is_refused:
             return _Login(Reason.REFUSED.format(status=sent.status))
         is_stored = await self._store(
-            token, site, stamped(sent, request.content, stored=stored, before=before, now=time.time())
+            token,
+            site,
+            stamped(sent, request.content, stored=stored, before=before, now=time.time(), call=refresh.call),
         )
         state = await self._deliver(refresh, sent, refresh.generation + 1, before)
         is_safe = self._settings.is_exclusive or (is_stored and replaced_tokens(request.content, sent, before))
@@ -300,6 +339,23 @@ class Rotations:
             copy.generations[member.site] = member.saved_generation
             request.advance(member.site, member.saved_generation)
         return "done"
+
+    async def _has_rotated(self, refresh: _Refresh, answer: SiteAnswer, before: State) -> bool:
+        """Whether an answer replaces a credential. Unless its fields show that, the page gets it: the storage tells."""
+        content = refresh.request.content
+        secrets = new_secrets(content, answer, before)
+        if any(it.is_refresh_token for it in secrets) or replaced_tokens(content, answer, before):
+            return True
+        # Its page may store the token late, or encrypted.
+        if refresh.kind == "named" and Step(content, answer, before).proofs:
+            return True
+        await refresh.request.answer(answer, refresh.is_own_site)
+        refresh.is_answered = True
+        if not secrets:
+            return False
+        await self._api.runtime.sleep(SHORT_GRACE)
+        state = await self._read(refresh.site)
+        return not keeps_login(before, state) and any(has_values(state, {it.value}) for it in secrets)
 
     async def _store(self, token: str, site: str, answer: SiteAnswer) -> bool:
         """Returns false for an answer that is above the server's limits."""
@@ -361,7 +417,8 @@ class Rotations:
             self._priors[site] = copy.part(copy.baseline, site)
         self._answered[site] = step.answered
         self._repairs.clear()
-        await request.answer(answer, refresh.is_own_site)
+        if not refresh.is_answered:
+            await request.answer(answer, refresh.is_own_site)
         start, pause = time.monotonic(), _FIRST_POLL
         while True:
             await self._api.runtime.sleep(pause)

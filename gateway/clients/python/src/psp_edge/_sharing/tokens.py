@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from email.utils import mktime_tz, parsedate_tz
+from functools import reduce
 from typing import Literal, NamedTuple
 from urllib.parse import parse_qsl, unquote, urlsplit
 
@@ -26,7 +27,7 @@ _ASSUMED_LIFE = 30.0
 """How long an answer that names no end counts as good."""
 _MAX_VALUES = 1_024
 """How many spent and new values of a site are remembered."""
-_SHORT_GRACE = 0.3
+SHORT_GRACE = 0.3
 """The time that a live page gets to store an answer that cannot be found in its storage."""
 _LONG_GRACE = 3.0
 
@@ -152,11 +153,24 @@ class Evidence(NamedTuple):
     histories: list["TokenHistory"]
 
 
+def _known_fields(evidence: Evidence) -> list[_Field]:
+    fields = _state_fields(evidence.state) + [it for history in evidence.histories for it in history.fields()]
+    return [it for it in fields if len(it.value) >= _SECRET_LENGTH]
+
+
+def fields_without_tokens(request: SiteRequest, evidence: Evidence) -> list[tuple[str, str]]:
+    """The fields of the body and the query, with `*` in the place of each token."""
+    tokens = [it.value for it in _known_fields(evidence) if _SECRET_NAME.search(it.name)]
+    return [
+        (name, "*" if _SECRET_NAME.search(name) else reduce(lambda text, it: text.replace(it, "*"), tokens, value))
+        for name, value in _sent_fields(replace(request, headers={}))
+    ]
+
+
 def carried_token(request: SiteRequest, evidence: Evidence) -> Literal["refresh", "other"] | None:
     """The kind of stored, spent or issued token in the body or the query: `refresh` if either side names it so."""
     sent = _sent_fields(replace(request, headers={}))
-    fields = _state_fields(evidence.state) + [it for history in evidence.histories for it in history.fields()]
-    known = [it for it in fields if len(it.value) >= _SECRET_LENGTH]
+    known = _known_fields(evidence)
     text, named = "\n".join(_values(sent)), _values(it for it in sent if it.is_refresh_token)
     if any(it.value in named or (it.is_refresh_token and it.value in text) for it in known):
         return "refresh"
@@ -188,6 +202,13 @@ def replaced_tokens(request: SiteRequest, answer: SiteAnswer, before: State) -> 
 def issued_tokens(answer: SiteAnswer) -> set[str]:
     """The refresh tokens that an answer has for the page's script."""
     return _values(it for it in _answered_fields(answer) if it.is_refresh_token)
+
+
+def new_secrets(request: SiteRequest, answer: SiteAnswer, before: State) -> list[_Field]:
+    """The secrets of an answer that neither its request nor the state `before` had."""
+    old = _values(_sent_fields(request) + _sent_cookies(request) + _state_fields(before))
+    cookies = _pair_fields(_cookie_pair(line) for name, line in answer.headers if name == "set-cookie")
+    return [it for it in _answered_fields(answer) + cookies if it.is_secret and it.value not in old]
 
 
 def tokens_of(state: State) -> set[str]:
@@ -335,7 +356,7 @@ class Step:
             return True
         # From here on, the page keeps the new values in its memory, or in a form that cannot be read.
         if self.is_in_cookies:
-            return elapsed >= _SHORT_GRACE or not is_page_alive
+            return elapsed >= SHORT_GRACE or not is_page_alive
         if self._has_successor and (self._carried or not self._may_hide(state)):
             return False
         return is_page_alive and elapsed >= _LONG_GRACE
