@@ -9,6 +9,7 @@ ssh() (
     # Like a real login, this has none of the workstation's settings.
     unset "${!PSP_@}" "${!AWS_@}"
     umask 022
+    PATH=$PWD/usr/local/bin:$PWD/usr/bin:$PATH
     bash -c "$*"
 )
 
@@ -21,9 +22,35 @@ sudo() {
 
 # Keeps the mode, and drops the owner and the group.
 install() {
-    while [ "$1" = -o ] || [ "$1" = -g ]; do shift 2; done
-    command install "$@"
+    local kept=()
+    while [ $# -gt 0 ]; do
+        case $1 in
+            -o | -g) shift ;;
+            *) kept+=("$1") ;;
+        esac
+        shift
+    done
+    command install "${kept[@]}"
 }
+
+useradd() { echo "${*: -1}" >>users; }
+
+# A package is a link to its program. `make deb-test` tests real packages.
+apt() {
+    [ "$1 $#" = 'install 2' ] || { echo "apt $*: expected one package to install" >&2 && return 2; }
+    mkdir -p usr/bin
+    ln -sf "$(realpath -e "$2")" usr/bin/pspd
+}
+
+# Prints the objects that Helm would apply.
+helm() {
+    case $1 in
+        install | upgrade) command helm template --kubeconfig /dev/null --kube-version 1.30.0 "${@:2}" ;;
+        *) echo "helm $*: add this command to machines.bash" >&2 && return 2 ;;
+    esac
+}
+
+journalctl() { [ "$*" = '-u pspd -o cat' ] && cat pspd.log; }
 
 systemctl() {
     case $* in
@@ -34,6 +61,7 @@ systemctl() {
             ;;
         'stop pspd' | 'disable --now pspd') kill "$(cat pid)" && flock running true ;;
         'kill --signal=KILL pspd') kill -KILL "$(cat pid)" && flock running true ;;
+        daemon-reload) ;;
         'restart pspd') systemctl stop pspd && systemctl start pspd ;;
         *) echo "systemctl $*: add this command to machines.bash" >&2 && return 2 ;;
     esac

@@ -13,20 +13,21 @@ from collections.abc import Sequence
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-GUIDES = HERE.parents[1] / "docs/operate"
+REPOSITORY = HERE.parents[1]
+GUIDES = REPOSITORY / "docs/operate"
 # Ends the `until` loops of a guide whose cluster never gets ready.
 BLOCK_TIMEOUT_SECONDS = 240
 HEADING_OR_BLOCK = re.compile(r"^#+ ([^\n]+)$|^ *```(\w+)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 
 
-def shell_blocks(page: str, heading: str) -> list[str]:
-    """Return the `sh` blocks directly under the headings that start with this text."""
+def code_blocks(page: str, heading: str, kind: str = "sh") -> list[str]:
+    """Return the blocks of one kind directly under the headings that start with this text."""
     blocks, current = [], ""
     for title, language, code in HEADING_OR_BLOCK.findall((GUIDES / f"{page}.md").read_text()):
         current = title or current
-        if language == "sh" and current.startswith(heading):
+        if language == kind and current.startswith(heading):
             blocks.append(textwrap.dedent(code))
-    assert blocks, f"{page}.md has no commands under {heading!r}"
+    assert blocks, f"{page}.md has no {kind} block under {heading!r}"
     return blocks
 
 
@@ -66,6 +67,8 @@ class Reader:
         for example, local in {
             "10.0.": self.network,
             "/etc/pspd": "etc/pspd",
+            "/etc/systemd": "etc/systemd",
+            "/usr/local": "usr/local",
             "/var/lib/pspd": "../../data",  # Relative to the configuration file.
             "/media/safe": str(self.folder / "safe"),
             "s3://my-bucket/psp": str(self.folder / "bucket"),
@@ -73,6 +76,7 @@ class Reader:
             text = text.replace(example, local)
         assert "s3://" not in text, f"this would use a real bucket:\n{text}"
         assert not re.search(r"\b(?!127\.)\d+(\.\d+){3}", text), f"this would leave the loopback network:\n{text}"
+        assert not re.search(r"sudo .* /(etc|usr|opt)\b", text), f"this would change this machine:\n{text}"
         return text
 
     def provision(self, machines: Sequence[str]) -> None:
@@ -108,7 +112,7 @@ class Reader:
         that the guide tells the reader to use instead.
         """
         printed = ""
-        for block in (block for heading in headings for block in shell_blocks(page, heading)):
+        for block in (block for heading in headings for block in code_blocks(page, heading)):
             for pattern, value in (changes or {}).items():
                 block = re.sub(pattern, value, block)
             if block.startswith("# On "):
