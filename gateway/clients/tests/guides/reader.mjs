@@ -69,8 +69,6 @@ export class Reader {
    */
   constructor(settings) {
     Object.assign(this, settings);
-    // As at a terminal, the lines of concurrent Python programs must appear in the order in which they are printed.
-    this.env.PYTHONUNBUFFERED = '1';
     this.cwd = join(this.home, 'project');
     this.clone = join(this.home, 'clone');
   }
