@@ -401,38 +401,14 @@ async fn two_regions_that_do_not_reach_each_other_continue_through_the_third() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "minutes on real processes: make chaos"]
-async fn the_vote_of_a_lost_region_moves_so_that_the_others_can_lose_a_node() {
+async fn the_other_regions_can_lose_a_node_beside_a_lost_one() {
     let cluster = dev().with_nodes(3).with_regions(FAR).start().await;
     let (clients, ids) = prepare(&cluster, "geo-sync", "automatic").await;
-    // The positions of the meta group's voters, sorted. Each region has three positions.
-    let voters = async || {
-        let status = cluster.admin(5, "cluster").await?;
-        let meta = status["placement"]
-            .as_array()?
-            .iter()
-            .find(|group| group["group"] == "meta")?;
-        let ids: Vec<usize> = serde_json::from_value(meta["replicas"].clone()).ok()?;
-        Some(ids.into_iter().map(|id| id - 1).collect::<Vec<_>>())
-    };
-    cluster.dev_nodes("kill", 0..3);
-    let moved = until("the vote moves", async || {
-        voters()
-            .await
-            .filter(|voters| voters.len() == 3 && voters[0] >= 3)
-    })
-    .await;
+    cluster.dev_nodes("kill", 0..4);
     clients.until_written(5, &ids[0], 2).await;
-    cluster.dev_node("kill", moved[0]);
     // Longer than a lease, which only the meta group renews.
     let end = Instant::now() + Duration::from_secs(15);
     while Instant::now() < end {
         clients.until_written(5, &ids[0], 3).await;
     }
-    cluster.dev_nodes("start", (0..3).chain([moved[0]]));
-    until("each region has a vote again", async || {
-        voters()
-            .await
-            .filter(|voters| voters.iter().map(|node| node / 3).eq(0..3))
-    })
-    .await;
 }

@@ -185,8 +185,10 @@ impl Bootstrap {
         let used: Vec<GroupId> = used.into_iter().flatten().collect();
         let mut is_done = true;
         for group in empty {
-            let members: BTreeMap<u64, ()> = self
-                .first_voters(group)
+            let wide = self.founders.wide_meta_voters();
+            let members: BTreeMap<u64, ()> = wide
+                .filter(|_| group == GroupId::Meta)
+                .unwrap_or_else(|| self.first_voters(group))
                 .iter()
                 .map(|node| (node.0, ()))
                 .collect();

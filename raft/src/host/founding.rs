@@ -12,9 +12,10 @@ use bincode::{Decode, Encode};
 use bytes::Bytes;
 use futures::future::join_all;
 use model::codec;
+use model::format::Format;
 use model::id::{NodeId, RegionId};
 use model::meta::RegionRecord;
-use model::rebalance::first_meta_voters;
+use model::rebalance::{first_meta_voters, spanning_voters};
 
 use super::cluster_view::ClusterView;
 use super::config::{FirstNodes, HostConfig};
@@ -57,7 +58,13 @@ impl Founders {
         regions
     }
 
-    /// The first voters of the meta group.
+    /// The voters with which the meta group of three or more regions begins.
+    pub(super) fn wide_meta_voters(&self) -> Option<Vec<NodeId>> {
+        let nodes: Vec<_> = self.regions().iter().map(ids).collect();
+        spanning_voters(&nodes).filter(|_| self.node.tuning.newest_format >= Format::WIDE_QUORUMS)
+    }
+
+    /// The first voters of the meta group on which all releases agree. One of them initializes it.
     pub(super) fn meta_voters(&self) -> Vec<NodeId> {
         let nodes: Vec<_> = self.regions().iter().map(ids).collect();
         first_meta_voters(&nodes)

@@ -79,6 +79,10 @@ impl Placement {
             }
             let mut led = self.replicas.open_replicas();
             led.retain(|opened| opened.replica.role().is_ready_leader);
+            // The regions of a new cluster enter the map one by one. Their voters must not count as surplus meanwhile.
+            if self.node.is_new && !self.cluster.is_created() {
+                led.retain(|opened| opened.replica.parts.group != GroupId::Meta);
+            }
             // A group that lacks a voter is copied first.
             led.sort_by_cached_key(|opened| {
                 let view = view(&self.peers, &opened.replica);

@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use model::format::Format;
 use model::id::{GroupId, NodeId, RegionId};
-use model::meta::{MetaCommand, MetaState, NodePhase, NodeRecord, NodeRole};
+use model::leadership::preferred_leader;
+use model::meta::{GroupTarget, MetaCommand, MetaState, NodePhase, NodeRecord, NodeRole};
 use model::placement::{directory_group, shard_groups};
-use model::rebalance::REPLICAS;
 use model::rebalance::plan::{Balance, NodeState, PlanGroup, PlanNode, plan};
+use model::rebalance::{REPLICAS, spanning_target};
 use tokio::time::Instant;
 
 use super::cluster_view::ClusterView;
@@ -152,7 +153,7 @@ impl Planner {
         let mut targets = Vec::new();
         let mut all_nodes = Vec::new();
         let voting = map.voting_regions(GroupId::Meta);
-        // With several regions, each further voter of the meta group would be far away.
+        // Unless `plan_wide` decides.
         let mut meta_replicas = REPLICAS;
         for (region, record) in map
             .regions
@@ -196,18 +197,38 @@ impl Planner {
             ..group(GroupId::Meta)
         };
         let meta_nodes = meta_nodes(&map, &meta_group.replicas, &all_nodes);
-        targets.extend(plan(
-            &meta_nodes,
-            &[meta_group],
-            meta_replicas,
-            Balance::Counts,
-        ));
-        for id in map.records.regions.keys().copied() {
-            let (nodes, replicas) = self.record_nodes(&map, id, &all_nodes);
-            targets.extend(plan(&nodes, &[group(id)], replicas, Balance::Counts));
+        let mut spanning = vec![(meta_group, (meta_nodes, meta_replicas))];
+        let records = map.records.regions.keys();
+        spanning.extend(records.map(|id| (group(*id), self.record_nodes(&map, *id, &all_nodes))));
+        for (group, (nodes, replicas)) in spanning {
+            let wide = self.plan_wide(&map, &group, &states);
+            targets
+                .extend(wide.unwrap_or_else(|| plan(&nodes, &[group], replicas, Balance::Counts)));
         }
         let set = (!targets.is_empty()).then_some(MetaCommand::SetTargets(targets));
         set.into_iter().chain(self.edge_removals()).collect()
+    }
+
+    /// The changed target of a group that spans three regions. `None` for other groups, and in older formats: these have
+    /// three voters, or those of one region.
+    fn plan_wide(
+        &self,
+        map: &MetaState,
+        group: &PlanGroup,
+        states: &BTreeMap<NodeId, NodeState>,
+    ) -> Option<Vec<(GroupId, GroupTarget)>> {
+        if self.node.format.applied() < Format::WIDE_QUORUMS {
+            return None;
+        }
+        let actual = GroupTarget {
+            leader: preferred_leader(group.id, &group.replicas)?,
+            voters: group.replicas.clone(),
+        };
+        let present = group.target.as_ref().unwrap_or(&actual);
+        let target = spanning_target(map, group.id, states, present)?;
+        Some(Vec::from_iter(
+            (target != *present).then_some((group.id, target)),
+        ))
     }
 
     /// Removes the edges that have been silent for too long.

@@ -57,8 +57,15 @@ impl World {
                     .into_iter()
                     .flatten()
                     .map(|node| self.lab.plan.region_of(*node));
-                let regions: BTreeSet<_> = regions.collect();
-                let is_placed = regions.len() == wanted.len().min(REPLICAS)
+                let votes: Vec<_> = regions.collect();
+                let regions: BTreeSet<_> = votes.iter().copied().collect();
+                let has_half =
+                    |region| votes.iter().filter(|it| *it == region).count() * 2 >= votes.len();
+                let has_nine_nodes = self.lab.plan.regions.iter().all(|nodes| *nodes >= 3);
+                let is_wide =
+                    !regions.iter().any(has_half) && (votes.len() == 9 || !has_nine_nodes);
+                let is_placed = (is_wide || wanted.len() < REPLICAS)
+                    && regions.len() == wanted.len().min(REPLICAS)
                     && regions.iter().all(|region| wanted.contains(region));
                 (!is_placed).then(|| format!("{group} has the voters {voters:?}, for {wanted:?}"))
             })

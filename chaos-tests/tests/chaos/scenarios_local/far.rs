@@ -190,13 +190,13 @@ async fn cut(users: &Users<'_>) {
     }
 }
 
-/// Stops two of the meta group's three voters. Each region still has a majority of its nodes.
+/// Stops five of the meta group's nine voters. Two regions still have a majority of their nodes.
 async fn without_a_majority_of_meta(users: &Users<'_>) {
-    let voters = [EU, US];
+    let voters = [EU, US, US + 1, US + 2, AP];
     for node in voters {
         users.cluster.dev_node("kill", node);
     }
-    for region in [EU, US, AP] {
+    for region in [EU, AP] {
         let id = users.create(region + 1).await;
         users.write(region + 1, &id, 10).await;
         users.read(region + 2, &id, 10).await;

@@ -199,6 +199,18 @@ impl Fleet {
         ids.map(|id| usize::try_from(id).unwrap() - 1).collect()
     }
 
+    pub(super) async fn until_all_nine_vote(&self) {
+        for group in ["meta", "records-0"] {
+            until_done(&format!("nine nodes vote in {group}"), async || {
+                let voters = self.voters(group);
+                (voters.len() == 9)
+                    .then_some(())
+                    .ok_or_else(|| format!("{voters:?}"))
+            })
+            .await;
+        }
+    }
+
     /// Waits until no tenant of the load is told that its records depend on one region.
     pub(super) async fn until_records_span(&self) {
         for tenant in ["payg", "professional"] {

@@ -58,15 +58,7 @@ async fn no_request_fails_from_15_seconds_after_the_kill_of_any_region() {
         lose(&mut fleet, &mut load, nodes).await;
         fleet.start(&nodes).await;
         fleet.until_standing(name, Some("well")).await;
-        for group in ["meta", "records-0"] {
-            until_done(&format!("each region has a vote in {group}"), async || {
-                let mut voters = fleet.voters(group);
-                voters.sort_unstable();
-                let is_even = voters.iter().map(|node| node / 3).eq(0..3);
-                is_even.then_some(()).ok_or_else(|| format!("{voters:?}"))
-            })
-            .await;
-        }
+        fleet.until_all_nine_vote().await;
     }
     load.finish(&fleet).await;
 }

@@ -58,7 +58,9 @@ async fn an_upgraded_cluster_gives_up_its_first_region_and_founds_it_anew() {
         fleet.stop(node).await;
         fleet.start(&[node]).await;
     }
+    assert_eq!(fleet.voters("meta").len(), 3);
     fleet.run("cluster upgrade");
+    fleet.until_all_nine_vote().await;
     fleet.until_records_span().await;
     until_done("the records of all tenants have moved", async || {
         let said = client.call("GET /admin/v1/tenants").ok(8).await.to_string();

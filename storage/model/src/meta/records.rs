@@ -11,7 +11,7 @@ use bincode::{Decode, Encode};
 use super::{Applied, MetaOutcome, MetaState, tenants};
 use crate::format::Format;
 use crate::id::{GroupId, NodeId, RegionId, TenantId};
-use crate::rebalance::{REPLICAS, first_meta_voters};
+use crate::rebalance::{REPLICAS, first_meta_voters, spanning_voters};
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
 use crate::tenant::Residency;
 use crate::time::UnixMillis;
@@ -211,7 +211,7 @@ impl MetaState {
     }
 
     /// Whether a node has a replica of a record group even without a vote: the voters of its regions' directories do. So
-    /// each region reads names by itself, and the vote of a lost region moves without a copy.
+    /// each region reads names by itself, and a vote moves without a copy.
     #[must_use]
     pub fn keeps_records(&self, group: GroupId, node: NodeId) -> bool {
         self.regions_of(group)
@@ -226,7 +226,7 @@ impl MetaState {
     }
 
     /// The group for a tenant, which is made if it is missing. `None` if there are too many.
-    fn record_group_for(&mut self, residency: &Residency) -> Option<GroupId> {
+    fn record_group_for(&mut self, residency: &Residency, format: Format) -> Option<GroupId> {
         let regions = regions_for(residency);
         if let Some((group, _)) = self
             .records
@@ -246,7 +246,9 @@ impl MetaState {
             .into_iter()
             .map(|region| self.directory_voters(region).to_vec())
             .collect();
-        let mut founders = first_meta_voters(&nodes);
+        let mut founders = spanning_voters(&nodes)
+            .filter(|_| format >= Format::WIDE_QUORUMS)
+            .unwrap_or_else(|| first_meta_voters(&nodes));
         founders.sort_unstable();
         self.replicas.insert(group, founders.clone());
         self.records.founders.insert(group, founders);
@@ -261,7 +263,7 @@ impl MetaState {
         residency: &Residency,
     ) {
         if !self.records.regions.is_empty()
-            && let Some(group) = self.record_group_for(residency)
+            && let Some(group) = self.record_group_for(residency, state.format())
         {
             let place = RecordPlace {
                 group,
@@ -282,7 +284,7 @@ impl MetaState {
         if state.format() < Format::RECORD_GROUPS || !self.spans_regions() {
             return Ok(Ok(()));
         }
-        let Some(to) = self.record_group_for(residency) else {
+        let Some(to) = self.record_group_for(residency, state.format()) else {
             return Ok(Err(
                 "tenants are pinned to 256 different sets of regions, the most of a cluster: choose one of these",
             ));

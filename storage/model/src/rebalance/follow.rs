@@ -67,7 +67,11 @@ pub fn step_towards(
 fn next_voters(view: &GroupView, wanted: &BTreeSet<NodeId>) -> Option<BTreeSet<NodeId>> {
     let mut voters = view.voters.clone();
     let is_ready = |node: &&NodeId| view.learners.contains(node) && view.caught_up.contains(node);
-    voters.extend(wanted.difference(&view.voters).find(is_ready));
+    let ready = wanted.difference(&view.voters).filter(is_ready);
+    // A group that spans regions grows in one change. Voter by voter, one region would have the majority for a while.
+    let grows =
+        view.group.region().is_none() && wanted.len() > REPLICAS && voters.is_subset(wanted);
+    voters.extend(ready.take(if grows { usize::MAX } else { 1 }));
     // One of the present voters must stay, to lead during the change.
     if voters.len() > wanted.len() && view.voters.len() > 1 {
         let unwanted = view.voters.difference(wanted);

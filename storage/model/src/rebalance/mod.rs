@@ -10,15 +10,18 @@
 //! of voters and leaves the nodes that leave the cluster.
 //!
 //! A mistaken removal of a node loses no quorum: the node stays a voter until enough other nodes answer. `forecast.rs`
-//! tells beforehand whether a node can leave. `splits/` chooses the shard that is split next.
+//! tells beforehand whether a node can leave. `splits/` chooses the shard that is split next, and `spanning.rs`
+//! the voters of groups that span three regions.
 
 mod follow;
 mod forecast;
 pub mod plan;
+mod spanning;
 pub mod splits;
 
 pub use follow::{is_usable, step_towards};
 pub use forecast::groups_needing;
+pub use spanning::{spanning_target, spanning_voters};
 
 use std::collections::{BTreeMap, BTreeSet};
 
