@@ -196,6 +196,12 @@ pub trait Topology: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// The shards of this node's region of which it has not heard a leader in the last second. They may have one all the
+    /// same, which is new or cut off from this node.
+    fn unled_shards(&self) -> Vec<GroupId> {
+        Vec::new()
+    }
+
     /// The URL of a node's gateway, unless it is the same as this node's.
     fn other_gateway_url(&self, _node: NodeId) -> Option<String> {
         None

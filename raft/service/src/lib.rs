@@ -229,8 +229,7 @@ impl Service {
             return has_no_keys.then_some("alone");
         }
         // Of two regions, the one without a lease may be the only one that still serves other tenants.
-        (map.successor_regions().len() > 2 && !core.leases.holds_lease_if_needed())
-            .then_some("lease")
+        (map.successor_regions().len() > 2 && core.leases.awaits_first_lease()).then_some("lease")
     }
 
     /// Stores the uses that this node has counted, for at most this time. All other nodes store theirs, too, because the

@@ -168,6 +168,11 @@ impl Topology for WeakHost {
         host.map_or_else(Vec::new, |host| host.status.gateways())
     }
 
+    fn unled_shards(&self) -> Vec<GroupId> {
+        let host = self.host.upgrade();
+        host.map_or_else(Vec::new, |host| host.status.unled_shards())
+    }
+
     fn other_gateway_url(&self, node: NodeId) -> Option<String> {
         let map = self.host.upgrade()?.cluster.map();
         let url = |node| map.nodes.get(&node).map(|it| &it.address.http);

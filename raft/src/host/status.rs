@@ -1,6 +1,6 @@
 //! The cluster's status, as this node sees it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -179,6 +179,23 @@ impl StatusReporter {
         let shards = shard_groups(self.node.region, self.cluster.shards_of_region());
         let recorded = shards.filter_map(|group| map.replicas.get(&group));
         recorded.filter(|nodes| nodes.len() < wanted).count()
+    }
+
+    /// The shards of this node's region that neither this node leads with a lease, nor one that answered its last probe.
+    pub(super) fn unled_shards(&self) -> Vec<GroupId> {
+        let mut shards: BTreeSet<GroupId> =
+            shard_groups(self.node.region, self.cluster.shards_of_region()).collect();
+        for opened in self.replicas.open_replicas() {
+            if opened.replica.leased_index().is_some() {
+                shards.remove(&opened.replica.parts.group);
+            }
+        }
+        let peers = self.peers.lock();
+        let reachable = peers.values().filter(|peer| peer.is_reachable());
+        for group in reachable.flat_map(|peer| peer.leads.iter().flatten()) {
+            shards.remove(group);
+        }
+        shards.into_iter().collect()
     }
 
     /// The gateways of all nodes that are not leaving.

@@ -343,11 +343,22 @@ impl Regions {
             .is_ok_and(|links| order(&links.directory.gateways(), region, false).contains(&region))
     }
 
-    /// Whether bills and caps do without a group: its region is declared lost, and does not answer.
+    /// Whether bills and caps do without a group: its region is declared lost, and the region or the group does not answer.
     pub(crate) fn is_away(&self, group: GroupId) -> bool {
-        group
-            .region()
-            .is_some_and(|region| self.is_lost(region) && !self.reaches(region))
+        group.region().is_some_and(|region| {
+            self.is_lost(region) && (!self.reaches(region) || self.lacks_majority(group))
+        })
+    }
+
+    /// Whether half of a group's replicas are on nodes that this one does not reach.
+    fn lacks_majority(&self, group: GroupId) -> bool {
+        self.node.links().is_ok_and(|links| {
+            let (replicas, nodes) = (links.directory.replicas(group), links.directory.gateways());
+            let silent = nodes
+                .iter()
+                .filter(|it| !it.reachable && !it.is_edge && replicas.contains(&it.node));
+            silent.count() * 2 >= replicas.len()
+        })
     }
 
     /// Whether a tenant's sessions in a region wait for its return: it is lost, no other region takes them over, and this

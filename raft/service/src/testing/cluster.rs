@@ -179,6 +179,16 @@ impl Topology for Handle {
         REGIONS.map(edge).to_vec()
     }
 
+    fn unled_shards(&self) -> Vec<GroupId> {
+        let shards = model::placement::shard_groups(self.region, self.region().1);
+        shards
+            .filter(|shard| {
+                self.local_replica(*shard)
+                    .is_some_and(|it| it.leader().is_none())
+            })
+            .collect()
+    }
+
     fn local_replica(&self, group: GroupId) -> Option<Arc<dyn ShardGroup>> {
         FakeGroup::replica(&self.group(group)?, self.me())
     }

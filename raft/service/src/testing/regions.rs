@@ -260,6 +260,14 @@ impl FakeRegions {
         self.end(peer_of(region));
     }
 
+    /// Takes the majority from a region's first shard, or gives it back.
+    pub fn set_first_shard_alive(&self, region: RegionId, is_alive: bool) {
+        let first = model::id::GroupId::Shard(region, model::id::ShardId(0));
+        if let Some(group) = self.cluster.shards.group(first) {
+            group.lead(is_alive.then_some(node_of(region)));
+        }
+    }
+
     fn end(&self, node: NodeId) {
         let node = self.cluster.nodes.get(&node);
         let node = node.and_then(|node| node.lock().take());

@@ -12,6 +12,7 @@ mod drain;
 mod dry_run;
 pub mod history;
 pub mod outages;
+mod probation;
 pub mod records;
 mod region_phases;
 mod region_removal;
@@ -300,7 +301,7 @@ impl MetaState {
                 nodes,
             } => self.add_region(*region, record, nodes),
             MetaCommand::UseMasterKey(key) => self.use_master_key(*key),
-            MetaCommand::Region(command) => self.change_region(*command),
+            MetaCommand::Region(command) => self.change_region_in(state.format(), *command),
             MetaCommand::Records(command) => self.advance_records(state, command)?,
             MetaCommand::ConfirmCopies(time) => self.confirm_copies(state, *time)?,
             MetaCommand::AddOutages(month, new) => outages::add(state, *month, new)?,

@@ -41,6 +41,8 @@ const _: () = assert!(
 pub struct RegionState {
     /// How often its lease was renewed.
     pub renewals: u64,
+    /// The times of the losses that decide its [probation](Self::probation), the newest first. Since format 16.
+    pub recent_losses: Added<Vec<UnixMillis>>,
     /// How often it was lost.
     pub losses: u32,
     /// How far it has joined or left. Since format 15.

@@ -5,6 +5,8 @@
 //! 2. The shard here waits until it has received all changes up to that number. By then, the sessions that others took
 //!    over are copies here, and what was written to them on the lost branch is a conflict.
 //!
+//! A region that was lost several times first waits for its [probation](model::meta::RegionState::probation).
+//!
 //! If a region that took over is lost by now, this region waits for it, because no other region may have what was
 //! written there. If that region is gone for good, an operator declares this region lost again, and the remaining
 //! regions take over.
@@ -13,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::id::GroupId;
-use model::meta::{Loss, RegionCommand};
+use model::meta::{LEASE_DURATION, Loss, RegionCommand};
 use model::placement::ShardTable;
 use model::shard::FeedProgress;
 use tokio::time::{Instant, sleep};
@@ -36,14 +38,35 @@ impl Failover {
     /// Brings this region back whenever it was lost, until the service is closed.
     pub(crate) async fn rejoin(&self) {
         let mut rounds = Job::Rejoin.rounds(&self.node);
+        let mut steady_since = Instant::now();
         while rounds.next().await {
-            let standing = self.regions.meta_state().region_state(self.node.region);
+            let map = self.regions.meta_state();
+            let standing = map.region_state(self.node.region);
+            let probation = standing.probation();
+            if probation.is_zero() || !self.is_steady().await {
+                steady_since = Instant::now();
+            }
+            // If another region fails, too, the cluster needs even an unsteady one.
+            let is_needed = || {
+                let mut others = map
+                    .successor_regions()
+                    .into_iter()
+                    .filter(|it| *it != self.node.region);
+                others.any(|other| map.is_lost(other))
+            };
             if let Some(lost) = &standing.lost
+                && (steady_since.elapsed() >= probation || is_needed())
                 && let Err(error) = self.try_rejoin(standing.losses, lost).await
             {
                 tracing::debug!(%error, "this region is not back yet");
             }
         }
+    }
+
+    /// Whether the region could hold its lease now.
+    async fn is_steady(&self) -> bool {
+        let heard = self.node.meta().ok().and_then(|meta| meta.staleness());
+        heard.is_some_and(|age| age < LEASE_DURATION) && self.leases.serves_all_shards().await
     }
 
     /// Lets each shard that this node leads catch up, and then records in the meta group that the shard has returned.

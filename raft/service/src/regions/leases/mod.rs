@@ -5,6 +5,7 @@
 //! slept counts.
 
 pub(crate) mod continuity;
+mod giving_way;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -201,6 +202,19 @@ impl Leases {
         !self.regions.meta_state().uses_leases || self.lease.holds()
     }
 
+    /// Whether the node has just started, and its first lease may still come. Later, a missing lease is no reason to avoid
+    /// the node: it serves the sessions that need none, and forwards requests to the regions that have taken over.
+    pub(crate) fn awaits_first_lease(&self) -> bool {
+        self.lease.started.elapsed() < LEASE_DURATION
+            && self.lease.age().is_none()
+            && self.lacks_lease()
+    }
+
+    /// Whether this node stores sessions, and cannot serve those with automatic failover.
+    pub(crate) fn lacks_lease(&self) -> bool {
+        !self.holds_lease_if_needed() && self.stores_sessions()
+    }
+
     /// How long ago this node asked for the lease that it holds. `None` if it holds none, or the cluster needs none.
     pub(crate) fn lease_age(&self) -> Option<Duration> {
         let lease = &self.lease;
@@ -230,7 +244,7 @@ impl Leases {
                 Turn::Round => {
                     let is_needed = self.regions.meta_state().uses_leases && self.stores_sessions();
                     if is_needed && under_way.len() < MAX_RENEWALS {
-                        under_way.push(self.renew(Instant::now()));
+                        under_way.push(self.renew_or_give_way());
                         rounds.set_pause(RENEW_INTERVAL);
                     }
                 }

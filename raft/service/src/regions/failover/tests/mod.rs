@@ -26,6 +26,7 @@
 //! | `outages.rs` | a region that is down costs calls, and gives a credit by its share of the month |
 //! | `lists.rs` | sessions move while they are listed |
 //! | `continuity.rs` | a region is taken over while it has no power or is paused, and returns without links |
+//! | `giving_way.rs` | one shard of a region has no majority |
 //! | `expiry.rs` | a session with copies expires |
 //! | `master_keys.rs` | a region lacks a master key |
 
@@ -35,6 +36,7 @@ mod claims;
 mod continuity;
 mod cut_off;
 mod expiry;
+mod giving_way;
 mod leases;
 mod lists;
 mod locks;
