@@ -1,7 +1,7 @@
 # What a person types. Each target first installs what a fresh Debian machine with Rust lacks, and says so.
 
 .DEFAULT_GOAL := help
-.PHONY: help run test full console compatibility billing backups version release dist deb image packages deb-test image-test fmt lint docs site chaos soak upgrade mutants fuzz figures kubernetes million bench bench-growth bench-peers
+.PHONY: help run test full console compatibility billing backups version release dist deb image packages deb-test image-test fmt lint docs site chaos failures soak upgrade mutants fuzz figures kubernetes million bench bench-growth bench-peers
 
 # Debian's ccache, if it is installed.
 export PATH := /usr/lib/ccache:$(PATH)
@@ -102,6 +102,11 @@ lint: ## Check format, lints and dependencies
 chaos: ## Run the fault scenarios that need root: power cuts, lossy networks, sick disks; then lost regions and an upgrade (ONLY="s01 s12" chooses)
 	@.ci/setup build chaos
 	@.ci/chaos $(ONLY)
+
+failures: ## Simulate every set of dead nodes and of cut links in three regions, and some of both (SEEDS=576..900 chooses)
+	@.ci/setup build
+	@.ci/build program --bin simulate
+	target/debug/simulate --style failures --seeds $(or $(SEEDS),0..640) --jobs $$(nproc) --keep-going
 
 soak: ## Draw faults for HOURS (default 1), as root; stops at the first violation (SEED and FROM repeat one)
 	@.ci/setup build chaos

@@ -47,7 +47,7 @@ struct Arguments {
     /// Give all runs this style, which decides what faults are frequent. Without it, each seed has a style of its own.
     #[arg(long)]
     style: Option<Style>,
-    /// The seeds in which shards also split. The styles `outages`, `growth`, `upgrade` and `splits` ignore it.
+    /// The seeds in which shards also split. The styles `outages`, `growth`, `upgrade`, `splits` and `failures` ignore it.
     #[arg(long, default_value = "sometimes")]
     splits: Splits,
     /// Run each seed twice and compare the traces.

@@ -201,7 +201,7 @@ const fn faults_of(style: Style) -> &'static [Fault] {
         Style::Regions => REGIONS,
         Style::Locks => LOCKS,
         Style::Records => RECORDS,
-        Style::Outages | Style::Upgrade | Style::Splits => &[],
+        Style::Outages | Style::Upgrade | Style::Splits | Style::Failures => &[],
         Style::Growth => &[Kill, PowerCut, CutPair, PurgeLogs],
     }
 }
@@ -238,7 +238,9 @@ pub fn missing(seeds: u64, style: Option<Style>, have: impl Fn(&str) -> bool) ->
         Some(Style::Locks) => &regions::locks::REQUIRED_EVENTS,
         Some(Style::Moves) => &moves::REQUIRED_EVENTS,
         Some(Style::Records) => &regions::records::REQUIRED_EVENTS,
-        Some(Style::Outages | Style::Growth | Style::Upgrade | Style::Splits) => &[],
+        Some(Style::Outages | Style::Growth | Style::Upgrade | Style::Splits | Style::Failures) => {
+            &[]
+        }
         _ => &[DECAY, super::large::DELTAS],
     };
     let kills = (style == Some(Style::Splits)).then(splits::script::required_events);

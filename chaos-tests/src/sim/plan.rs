@@ -57,11 +57,13 @@ pub enum Style {
     Upgrade,
     /// One shard becomes seven. At each step of a split in turn, a leader, a follower or all nodes are killed.
     Splits,
+    /// Every set of dead nodes (seeds 0..512) and of cut links (512..576) in three regions, then both. What is left must serve within 15 s.
+    Failures,
 }
 
 impl Style {
     /// All styles.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Mixed,
         Self::Crashes,
         Self::Links,
@@ -80,6 +82,7 @@ impl Style {
         Self::Growth,
         Self::Upgrade,
         Self::Splits,
+        Self::Failures,
     ];
     /// Number of styles, from the first one on, in which a node is replaced only if its disk is lost.
     const OF_A_FIXED_CLUSTER: usize = 7;
@@ -91,7 +94,7 @@ impl Style {
     pub(super) const fn uses_records(self) -> bool {
         matches!(
             self,
-            Self::Records | Self::Outages | Self::Growth | Self::Upgrade
+            Self::Records | Self::Outages | Self::Growth | Self::Upgrade | Self::Failures
         )
     }
 

@@ -138,6 +138,25 @@ fn runs_that_lose_each_region_hold_with_more_seeds() {
 }
 
 #[test]
+fn runs_with_partial_outages_hold() {
+    // A node of each region; half a region; a region and a node; half of two regions; one-way cuts; nodes and cuts.
+    let seeds = [
+        0b001_001_001,
+        0b000_000_110,
+        0b000_001_111,
+        0b000_011_011,
+        512 + 0b00_10_10,
+        576,
+    ];
+    let seen = plans_hold(
+        seeds
+            .map(|seed| Plan::of_style(seed, Some(Style::Failures)))
+            .into(),
+    );
+    assert!(seen.contains("agents that had to be served"), "{seen:?}");
+}
+
+#[test]
 fn runs_in_which_regions_come_and_go_hold_with_more_seeds() {
     style_holds(Style::Growth, 1..=6);
 }

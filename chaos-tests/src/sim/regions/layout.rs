@@ -41,7 +41,10 @@ impl Plan {
         }
         let mut dice = rng(self.seed, 20);
         // Most runs have small regions, because these need less computing time.
-        let sizes: &[u64] = if matches!(self.style, Style::Outages | Style::Upgrade) {
+        let sizes: &[u64] = if matches!(
+            self.style,
+            Style::Outages | Style::Upgrade | Style::Failures
+        ) {
             &[3]
         } else if dice.random_ratio(2, 3) {
             &[1]

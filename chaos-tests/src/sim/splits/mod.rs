@@ -66,7 +66,7 @@ impl Plan {
         let is_chosen = when == Splits::Always || (when == Splits::Sometimes && self.seed % 4 == 3);
         let has_script = matches!(
             self.style,
-            Style::Outages | Style::Growth | Style::Upgrade | Style::Splits
+            Style::Outages | Style::Growth | Style::Upgrade | Style::Splits | Style::Failures
         );
         if is_chosen && !has_script {
             self.splits = true;

@@ -6,9 +6,11 @@
 //! | `users.rs` | the users' requests |
 //! | `names.rs` | the history of a name, and its rules |
 //! | `scripts.rs` | what happens to the cluster in each style |
+//! | `failures.rs` | the style `failures`, which has agents of its own |
 //! | `books.rs` | compares keys, audit logs and bills with what the users did |
 
 mod books;
+mod failures;
 mod names;
 mod scripts;
 mod users;
@@ -183,7 +185,11 @@ pub(in crate::sim) async fn play(lab: &Arc<Lab>, world: &mut World) -> Result<()
         excused_until: Mutex::default(),
         violation: Mutex::default(),
     });
-    let played = Box::pin(play_with_users(&run, world)).await;
+    let played = if lab.plan.style == Style::Failures {
+        Box::pin(failures::play(&run, world)).await
+    } else {
+        Box::pin(play_with_users(&run, world)).await
+    };
     if let Err(violation) = played {
         run.violate(violation.id, violation.text);
     }

@@ -24,7 +24,7 @@ use crate::sim::plan::{Style, rng};
 use crate::sim::world::{Action, World};
 
 /// So long after the loss of a region, no request fails any more.
-const FAILOVER_TIME: Duration = Duration::from_secs(15);
+pub(super) const FAILOVER_TIME: Duration = Duration::from_secs(15);
 /// For so long the users work between two steps.
 const PAUSE: Duration = Duration::from_secs(5);
 /// Time limit for a region to join or leave.

@@ -38,7 +38,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const NEW_NAME_SECONDS: u64 = 3;
 
 #[derive(Clone, Copy, Debug)]
-enum Request {
+pub(super) enum Request {
     Save(u64),
     Load(u64),
     MakeKey,
@@ -55,7 +55,7 @@ pub(super) struct User {
     pub(super) dice: StdRng,
 }
 
-fn name_of(number: u64) -> SessionName {
+pub(super) fn name_of(number: u64) -> SessionName {
     format!("name-{number}").parse().expect("a valid name")
 }
 
@@ -176,7 +176,7 @@ impl User {
     }
 
     /// Returns a text for the trace.
-    async fn ask(
+    pub(super) async fn ask(
         &mut self,
         account: &Account,
         at: &Endpoint,
