@@ -29,3 +29,4 @@ pub(crate) mod residency;
 pub(crate) mod session_counts;
 pub(crate) mod states;
 pub(crate) mod successors;
+pub(crate) mod takeover_query;

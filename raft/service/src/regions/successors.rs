@@ -5,22 +5,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bincode::{Decode, Encode};
 use futures::future::try_join_all;
 use model::id::{GroupId, RegionId, TenantId};
-use model::shard::{ShardHead, TakeoverState};
 use model::tenant::ReplicationKind;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::error::{NotReadyReason, TryError};
-use crate::node::local_node::LocalNode;
 use crate::regions::replication::Replication;
 use crate::regions::states::{Regions, is_taken_over_after};
+use crate::regions::takeover_query::TakenOverQuery;
 use crate::routing::deadline::time_left;
 use crate::routing::links::Links;
 use crate::routing::router::Router;
-use crate::routing::router::query::{GroupQuery, Queried};
 use crate::routing::shards::Shard;
 
 /// How long another region has to report its takeover.
@@ -203,22 +200,5 @@ impl Successors {
             return Err(TryError::NotReady(NotReadyReason::Moving));
         }
         Ok(changes)
-    }
-}
-
-/// The last loss of a region for which the shard has finished its takeover, and the number of the shard's last change.
-#[derive(Encode, Decode)]
-pub(crate) struct TakenOverQuery(pub(crate) RegionId);
-
-impl GroupQuery for TakenOverQuery {
-    const NUMBER: u8 = 16;
-    const ANSWER_NUMBER: u8 = 15;
-    const SPANS_SLOTS: bool = true;
-    type Answer = (TakeoverState, u64);
-    type Part = LocalNode;
-
-    async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
-        let taken = TakeoverState::load(&at.view, self.0)?;
-        Ok((taken, ShardHead::load(&at.view)?.changes))
     }
 }

@@ -27,7 +27,7 @@ use crate::regions::moves::arrival::LocationAfterMoveQuery;
 use crate::regions::phases::ProgressQuery;
 use crate::regions::replication::queries::{FeedProgressQuery, LastChangeQuery, ReplicaCountQuery};
 use crate::regions::residency::ResidencyChanged;
-use crate::regions::successors::TakenOverQuery;
+use crate::regions::takeover_query::TakenOverQuery;
 use crate::routing::deadline::deadline_in;
 use crate::routing::router::query::{GroupQuery, NodeRequest};
 use crate::routing::wire::{Encoded, NotUnderstood};

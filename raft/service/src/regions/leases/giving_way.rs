@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Leases, RETRY_INTERVAL};
 use crate::error::TryError;
-use crate::regions::successors::TakenOverQuery;
+use crate::regions::takeover_query::TakenOverQuery;
 use crate::routing::retry::pause_before_retry;
 
 /// How long a shard has to respond. That covers an election, and finding a route around a cut link.

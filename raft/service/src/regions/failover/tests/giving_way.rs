@@ -41,7 +41,8 @@ async fn one_dead_shard_fails_over_and_the_others_go_on_serving_sessions_without
     let plain = make_tenant(&users.regions, "plain", NO_COPIES, &[]).await;
     users.regions.set_first_shard_alive(EU, false);
     until_passed(Duration::from_secs(15)).await;
-    for through in [US, AP, EU] {
+    // The only node of `eu` has no other replica of the dead shard to ask.
+    for (through, ids) in [(US, &ids[..]), (AP, &ids), (EU, &ids[1..])] {
         let ends = join_all(ids.iter().map(|id| users.write(through, *id, 2))).await;
         assert!(ends.iter().all(Result::is_ok), "{through:?}: {ends:?}");
     }
