@@ -135,6 +135,7 @@ impl Service {
                 self.parts.failover.take_over(),
                 self.parts.failover.rejoin(),
                 self.parts.conflicts.deliver_conflicts(),
+                self.parts.failover.hand_over_history(),
                 self.parts.key_rotation.maintain_keys(),
                 self.parts.core.storage_limits.maintain_stored_bytes(),
                 self.parts.names.remove_unused_bindings(),

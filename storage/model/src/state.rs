@@ -221,6 +221,8 @@ pub enum Key {
     AuditImported(TenantId),
     /// What the slots that a split will give away have of a tenant's counters (`shard::split::Counts`).
     SplitCounts(TenantId),
+    /// A copy with older versions that it must hand over to its session's home region; the value is empty.
+    PendingHandover(TenantId, SessionId),
 }
 
 /// An item that a sweep examines when it is due. The item's own record decides what happens.

@@ -95,6 +95,7 @@ pub(super) const API_KEYS_FOLLOWED: u8 = 0x5B;
 pub(super) const BACKUP_SCHEDULE: u8 = 0x5C;
 pub(super) const AUDIT_IMPORTED: u8 = 0x5D;
 pub(super) const SPLIT_COUNTS: u8 = 0x5E;
+pub(super) const PENDING_HANDOVER: u8 = 0x5F;
 
 pub(super) const DUE_EXPIRE: u8 = 0x01;
 pub(super) const DUE_PURGE: u8 = 0x02;

@@ -208,6 +208,7 @@ pub fn encode(key: &Key) -> KeyBytes {
         Key::BackupSchedule => KeyBytes::new(kind::BACKUP_SCHEDULE),
         Key::AuditImported(tenant) => of_tenant(kind::AUDIT_IMPORTED, *tenant),
         Key::SplitCounts(tenant) => of_tenant(kind::SPLIT_COUNTS, *tenant),
+        Key::PendingHandover(tenant, id) => of_session(kind::PENDING_HANDOVER, *tenant, id),
         Key::Target(group) => KeyBytes::new(kind::TARGET).and(&group.to_raw().to_be_bytes()),
         Key::TokenUses(hash) => KeyBytes::new(kind::TOKEN_USES).and(hash),
         Key::Revision(tenant, id, at) => versioned(KeyBytes::new(kind::REVISION), *tenant, id, *at),
@@ -293,7 +294,7 @@ pub fn decode(bytes: &[u8]) -> Result<Key, InvalidKey> {
 /// The smallest key of each kind, in order. Scans from each of them visit all keys.
 #[must_use]
 #[expect(clippy::too_many_lines, reason = "a line for each kind")]
-pub fn first_of_kinds() -> [Key; 94] {
+pub fn first_of_kinds() -> [Key; 95] {
     let (tenant, slot, hash) = (TenantId(0), Slot::wrapping(0), [0; 32]);
     let (id, chunk) = (SessionId::from_bytes([0; 16]), ChunkId([0; 16]));
     let version = Version::ZERO;
@@ -393,6 +394,7 @@ pub fn first_of_kinds() -> [Key; 94] {
         Key::BackupSchedule,
         Key::AuditImported(tenant),
         Key::SplitCounts(tenant),
+        Key::PendingHandover(tenant, id),
     ]
 }
 

@@ -214,6 +214,7 @@ impl Reader<'_> {
             kind::BACKUP_SCHEDULE => Key::BackupSchedule,
             kind::AUDIT_IMPORTED => Key::AuditImported(self.tenant()?),
             kind::SPLIT_COUNTS => Key::SplitCounts(self.tenant()?),
+            kind::PENDING_HANDOVER => self.of_session(Key::PendingHandover)?,
             kind::OUTAGE => Key::Outage(self.time()?),
             kind::REGION_CALLS => Key::RegionCalls(self.tenant()?, self.day()?),
             kind::REGION_SETTINGS => Key::RegionSettings(self.region()?),

@@ -165,6 +165,7 @@ fn the_bytes_of_replication_keys_are_those_of_version_one() {
             format!("28{session_hex}000001020000000000000103"),
         ),
         (Key::TakeoverState(region), "290102".to_owned()),
+        (Key::PendingHandover(tenant, id), format!("5f{session_hex}")),
         (Key::RegionSettings(region), "450102".to_owned()),
         (Key::Format, "2b".to_owned()),
         (

@@ -159,6 +159,7 @@ fn any_billing_key() -> impl Strategy<Value = Key> {
         Just(Key::BackupSchedule),
         tenant().prop_map(Key::AuditImported),
         tenant().prop_map(Key::SplitCounts),
+        session_key().prop_map(|(t, id)| Key::PendingHandover(t, id)),
         any::<u64>().prop_map(|end| Key::Outage(UnixMillis(end))),
         (tenant(), any::<u32>()).prop_map(|(tenant, day)| Key::RegionCalls(tenant, Day(day))),
     ]

@@ -48,6 +48,8 @@ pub(crate) enum Job {
     Rejoin,
     /// Brings conflicts to the regions of their sessions.
     DeliverConflicts,
+    /// Brings the older versions that this region had when it was lost to the regions of their sessions.
+    HandOverHistory,
     /// Checks the master key and the node's leaderships. Also runs when there is work on keys. Ends on an edge.
     MaintainKeys,
     /// Removes bindings of names that no session uses.
@@ -110,6 +112,7 @@ impl Job {
             Self::FollowKeys => (500, 500, Runs::WithOtherRegions),
             Self::CompletePhases | Self::DeliverConflicts => (1000, 1000, Runs::WithOtherRegions),
             Self::MaintainKeys => (100, 1000, Runs::Always),
+            Self::HandOverHistory => (1000, 1000, Runs::WithOtherRegions),
             Self::RemoveUnusedBindings => (HOUR, 24 * HOUR, Runs::Always),
             Self::ExpandDeltas => (10 * MINUTE, 5 * HOUR, Runs::Always),
             Self::FireAlerts => (1000, 1000, Runs::Always),

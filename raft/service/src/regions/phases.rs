@@ -389,6 +389,7 @@ fn is_empty(view: &impl StateRead) -> Result<bool, StateError> {
     Ok(
         shard::staged_sessions(view, SessionKey::FIRST, 1)?.is_empty()
             && shard::pending_redirects(view, SessionKey::FIRST, 1)?.is_empty()
+            && shard::pending_handovers(view, SessionKey::FIRST, 1)?.is_empty()
             && shard::unbooked_activations(view, None, None, 1)?.is_empty()
             && SessionEvent::next_tenant(view, TenantId(0))?.is_none()
             && view

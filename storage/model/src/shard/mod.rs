@@ -172,8 +172,9 @@ pub use sweep::next_due;
 pub use tenant_counters::{DailyFigures, TenantCounters, daily_figures, live_sessions};
 pub use transfer::{SessionTransfer, backup_transfer, prepared_transfer, staged_sessions};
 pub use versions::{
-    BodyPlace, EXPANSION_LEAD, ExpandDelta, KEPT_DAYS, MAX_GOOD_VERSIONS, MAX_OLDER_VERSIONS,
-    StoredVersion, Versions, current_body, newest_delta, revisions, stored_versions,
+    BodyPlace, EXPANSION_LEAD, ExpandDelta, HandoverStep, KEPT_DAYS, MAX_GOOD_VERSIONS,
+    MAX_OLDER_VERSIONS, StoredVersion, Versions, current_body, newest_delta, next_handover,
+    pending_handovers, revisions, stored_versions,
 };
 pub use write::earlier_outcome;
 

@@ -391,14 +391,17 @@ pub(super) fn install(
     } = arrival;
     let version = Version::new(epoch, live.version.revision);
     debug_assert!(live.version < version, "a move has an epoch of its own");
-    replication::replace_by_live(state, key, &live.lost_branches, now)?;
+    let copy = replication::replace_by_live(state, key, &live.lost_branches, now)?;
     live.feed_position = replication::enter_feed(state, key, live.feed_position)?;
     replication::update_counts(state, tenant, None, live.feed_position)?;
     live.remember_first_write(state.format());
     live.home = home;
     live.version = version;
     live.moving = None;
-    versions::install(state, key, &mut live, &body, revisions)?;
+    match copy {
+        Some(copy) => versions::install_over_copy(state, key, &copy, &mut live, &body, revisions)?,
+        None => versions::install(state, key, &mut live, &body, revisions)?,
+    }
     for (hash, kept) in kept {
         idempotency::import(state, tenant, hash, &kept)?;
     }

@@ -2,7 +2,7 @@
 
 use bincode::{Decode, Encode};
 
-use crate::id::{ChunkId, SessionId, TenantId, Version};
+use crate::id::{ChunkId, SessionId, SessionKey, TenantId, Version};
 use crate::shard::{Body, Live, Moved, PendingMove};
 use crate::tenant::service::CallGrant;
 
@@ -105,6 +105,8 @@ pub enum Rejection {
     Sealed,
     /// A split has given the command's slot to another shard. Since format 15.
     OtherShard,
+    /// The updates of these sessions name good versions that their copies lack. Since format 16.
+    GoodVersionsMissing(Vec<SessionKey>),
 }
 
 /// A committed change of a session, for its watches.

@@ -255,6 +255,7 @@ pub(super) fn assert_consistent(state: &crate::testing::MemoryState) {
         if let Key::Body(..)
         | Key::BodySlot(..)
         | Key::RevisionBody(..)
+        | Key::PendingHandover(..)
         | Key::Retained(.., WHOLE_LIST)
         | Key::Due(_, state::Due::Revision(.., WHOLE_LIST)) = key
         {

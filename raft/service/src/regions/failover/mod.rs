@@ -7,12 +7,14 @@
 //! | `takeover.rs` | turns the copies of a lost region's sessions into live sessions |
 //! | `rejoin.rs` | a region that was lost follows the regions that took over, then it serves again |
 //! | `conflicts.rs` | delivers what was written on a lost branch of history to the region in which the session lives |
+//! | `handover.rs` | brings the older versions of a region that was lost there, too |
 //!
 //! A request for a session only checks whether this node may still serve it (`leases/`). A list also waits
 //! for takeovers that are not complete. Everything else runs in the background.
 
 pub(crate) mod conflicts;
 mod failure_detector;
+mod handover;
 pub(crate) mod rejoin;
 mod takeover;
 #[cfg(test)]

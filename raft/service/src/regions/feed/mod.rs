@@ -6,7 +6,9 @@
 //! - Parts start a little apart, so that changes that are waited for share a part.
 //! - A stream that catches up sends at most [`in_flight::CATCH_UP_RATE`] bytes a second.
 //! - Chunks of large bodies are sent outside the order, and only those that the other region lacks.
+//! - Good versions are only named, and sent if the other region lacks one.
 
+mod good_versions;
 mod in_flight;
 pub(crate) mod parts;
 mod progress;
@@ -34,6 +36,7 @@ use crate::routing::deadline::time_left;
 use crate::routing::proposer::Proposer;
 use crate::routing::retry::retry_pause;
 use crate::routing::router::Router;
+use good_versions::Proposed;
 use in_flight::InFlight;
 use parts::{FeedPart, PartKind, without_session_key};
 use progress::ProgressUpdates;
@@ -64,6 +67,13 @@ enum BatchResult {
     All(u64),
     /// The group's leader lacks a master key for the batch, and took nothing.
     LacksMasterKey(FeedBatch),
+}
+
+fn batch_of(command: Command) -> FeedBatch {
+    let Command::Replicate(ReplicationStep::ApplyBatch(batch)) = command else {
+        unreachable!("the command takes a batch")
+    };
+    *batch
 }
 
 /// Sends the changes of the shards that this node leads to other regions.
@@ -236,8 +246,7 @@ impl Feed {
     /// Sends a part, and returns up to where the region has all changes.
     async fn deliver_part(&self, mut part: FeedPart) -> Result<(FeedPart, u64), TryError> {
         let batches = std::mem::take(&mut part.batches).into_iter();
-        let view = &part.view;
-        let taken = batches.map(|(there, batch)| self.deliver_batch(there, batch, view));
+        let taken = batches.map(|(there, batch)| self.deliver_batch(there, batch, &part));
         let answers = try_join_all(taken).await?;
         let upto = answers.iter().map(|(upto, _)| *upto).min().unwrap_or(0);
         part.refused.extend(answers.into_iter().flat_map(|it| it.1));
@@ -250,9 +259,9 @@ impl Feed {
         &self,
         there: GroupId,
         batch: FeedBatch,
-        view: &View,
+        part: &FeedPart,
     ) -> Result<(u64, Refused), TryError> {
-        let batch = match self.try_deliver(there, batch, view).await? {
+        let batch = match self.try_deliver(there, batch, part).await? {
             BatchResult::All(upto) => return Ok((upto, Refused::new())),
             BatchResult::LacksMasterKey(batch) => batch,
         };
@@ -268,7 +277,7 @@ impl Feed {
             own.sessions.push(session);
         }
         let taken = tenants.into_values();
-        let taken = taken.map(|own| Box::pin(self.deliver_tenant_batch(there, own, view)));
+        let taken = taken.map(|own| Box::pin(self.deliver_tenant_batch(there, own, part)));
         let refused = try_join_all(taken).await?;
         Ok((0, refused.into_iter().flatten().collect()))
     }
@@ -278,9 +287,9 @@ impl Feed {
         &self,
         there: GroupId,
         batch: FeedBatch,
-        view: &View,
+        part: &FeedPart,
     ) -> Result<Refused, TryError> {
-        let mut batch = match self.try_deliver(there, batch, view).await? {
+        let mut batch = match self.try_deliver(there, batch, part).await? {
             BatchResult::All(_upto) => return Ok(Refused::new()),
             BatchResult::LacksMasterKey(batch) => batch,
         };
@@ -295,19 +304,20 @@ impl Feed {
         });
         batch.sessions = rest.collect();
         if !batch.sessions.is_empty()
-            && let BatchResult::LacksMasterKey(_) = self.try_deliver(there, batch, view).await?
+            && let BatchResult::LacksMasterKey(_) = self.try_deliver(there, batch, part).await?
         {
             return Err(TryError::NotReady(NotReadyReason::NoMasterKey));
         }
         Ok(refused)
     }
 
-    async fn try_deliver(
+    /// Proposes a batch, and sends the chunks that the group lacks.
+    async fn propose_batch(
         &self,
         there: GroupId,
         batch: FeedBatch,
         view: &View,
-    ) -> Result<BatchResult, TryError> {
+    ) -> Result<Proposed, TryError> {
         let deadline = Instant::now() + PART_TIMEOUT;
         let tenants: BTreeSet<TenantId> = batch.sessions.iter().map(|it| it.0).collect();
         let command = Command::Replicate(ReplicationStep::ApplyBatch(Box::new(batch)));
@@ -318,15 +328,19 @@ impl Feed {
                 .await
             {
                 Err(TryError::NotReady(NotReadyReason::NoMasterKey)) => {
-                    let Command::Replicate(ReplicationStep::ApplyBatch(batch)) = command else {
-                        unreachable!("the command takes a batch")
-                    };
-                    return Ok(BatchResult::LacksMasterKey(*batch));
+                    return Ok(Proposed::Ended(BatchResult::LacksMasterKey(batch_of(
+                        command,
+                    ))));
                 }
                 outcome => outcome?,
             };
             match outcome {
-                Outcome::FeedReceived { upto } => return Ok(BatchResult::All(upto)),
+                Outcome::FeedReceived { upto } => {
+                    return Ok(Proposed::Ended(BatchResult::All(upto)));
+                }
+                Outcome::Rejected(Rejection::GoodVersionsMissing(sessions)) => {
+                    return Ok(Proposed::LacksGoodVersions(batch_of(command), sessions));
+                }
                 Outcome::Rejected(Rejection::ChunksMissing(missing)) => {
                     for tenant in &tenants {
                         self.proposer

@@ -7,11 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::{from_fn, once};
 use std::sync::Arc;
 
+use model::format::Format;
 use model::id::{GroupId, RegionId, SessionKey, TenantId, Version};
 use model::limits::MAX_CHUNK_BYTES;
 use model::shard::{self, ChangeStamp, FeedBatch, FeedUpdate, Record, ShardHead, TenantKeys};
 use model::state::StateError;
 use model::time::UnixMillis;
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::{Feed, MAX_PART_SESSIONS, PART_BYTES, StreamTarget};
@@ -44,10 +46,10 @@ enum FeedAction {
 }
 
 /// About how many bytes are sent for a session, with its chunks.
-fn weight_of(update: &FeedUpdate) -> usize {
+pub(super) fn weight_of(update: &FeedUpdate) -> usize {
     match update {
         FeedUpdate::Live(transfer) | FeedUpdate::PointerAndReplica(transfer, _) => {
-            transfer.weight() + transfer.body.chunks().len() * MAX_CHUNK_BYTES
+            transfer.weight() + transfer.chunks().len() * MAX_CHUNK_BYTES
         }
         FeedUpdate::Deleted(..) | FeedUpdate::Pointer(_) | FeedUpdate::Withheld(..) => 0,
     }
@@ -85,6 +87,8 @@ pub(super) struct FeedPart {
     pub(super) log_time: UnixMillis,
     /// Sessions of the part that the region cannot take because a master key is missing.
     pub(super) refused: BTreeSet<SessionKey>,
+    /// See [`StreamTarget::chunk_turn`].
+    pub(super) chunk_turn: Arc<Mutex<()>>,
 }
 
 impl FeedPart {
@@ -133,6 +137,7 @@ impl FeedPart {
             read_at: Instant::now(),
             log_time: at,
             refused: BTreeSet::new(),
+            chunk_turn: Arc::clone(&target.chunk_turn),
         })
     }
 }
@@ -362,6 +367,7 @@ impl Feed {
             kind,
             log_time: head.log_time,
             refused,
+            chunk_turn: Arc::clone(&target.chunk_turn),
         })
     }
 
@@ -385,6 +391,11 @@ impl Feed {
             && let FeedUpdate::Live(transfer) | FeedUpdate::PointerAndReplica(transfer, _) =
                 &mut update
         {
+            if !transfer.live.sharing().good_versions.is_empty()
+                && self.node.writes_format(Format::WHOLE_FAILOVER)?
+            {
+                transfer.name_good_versions(view, session_key)?;
+            }
             let tenant_keys = match keys.take().filter(|(of, _)| *of == session_key.tenant) {
                 Some((_, tenant_keys)) => tenant_keys,
                 None => TenantKeys::load(view, session_key.tenant)?,

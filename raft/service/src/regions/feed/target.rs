@@ -12,6 +12,7 @@ use model::limits::TOMBSTONE_TTL;
 use model::placement::{ShardTable, SlotRange};
 use model::shard::{Command, FeedProgress, ReplicationStep};
 use raft_api::shard::ShardGroup;
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::Feed;
@@ -41,6 +42,9 @@ pub(super) struct StreamTarget {
     pub(super) round: u32,
     /// Tracks what the region has.
     pub(super) ack_tracker: Arc<AckTracker>,
+    /// Held while the chunks of good versions are sent. The stream's limit of bytes does not count them, and the receiver
+    /// limits the chunks to which nothing refers yet.
+    pub(super) chunk_turn: Arc<Mutex<()>>,
 }
 
 impl StreamTarget {
@@ -133,6 +137,7 @@ impl Feed {
             table,
             round,
             ack_tracker: self.replication.ack_tracker(group.id(), to),
+            chunk_turn: Arc::default(),
         };
         Ok((way, upto.min().unwrap_or(0)))
     }

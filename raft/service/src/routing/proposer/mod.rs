@@ -241,6 +241,7 @@ impl Proposer {
             return Err(TryError::Damaged);
         }
         let guarded = match &command {
+            Command::Replicate(ReplicationStep::Handover(key, _)) => Some(*key),
             Command::Undelete {
                 tenant, session, ..
             } => Some(SessionKey::new(*tenant, *session)),
@@ -268,6 +269,8 @@ impl Proposer {
             .await?;
         let outcome = group.propose(command, until).await?;
         if !matches!(outcome, Outcome::Rejected(_)) {
+            self.storage_limits
+                .check_retained(group, session_key.tenant);
             let backed =
                 Box::pin(self.replication.until_replicated(group, session_key, until)).await;
             // The command is applied, but may be lost with this region.

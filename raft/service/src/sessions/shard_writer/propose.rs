@@ -451,7 +451,7 @@ pub(super) fn rejected(rejection: &Rejection) -> Result<RoundResult, TryError> {
         Rejection::Late | Rejection::Exists => Err(TryError::Late),
         Rejection::ChunksMissing(_) => Err(TryError::NotReady(NotReadyReason::NoQuorum)),
         Rejection::SessionLimit { cap } => Err(Refused::SessionLimit { cap: *cap }.into()),
-        Rejection::Moving | Rejection::OutdatedRound => {
+        Rejection::Moving | Rejection::OutdatedRound | Rejection::GoodVersionsMissing(_) => {
             Err(TryError::NotReady(NotReadyReason::Moving))
         }
         Rejection::Sealed | Rejection::RecordsMoved(_) => {

@@ -158,7 +158,7 @@ pub(in crate::shard) fn has_unmerged_branch(record: Option<&Record>, lost: &[Los
 }
 
 /// Removes what the shard has of a session, because it lives or was deleted elsewhere in a later epoch. A version on a
-/// lost branch becomes a conflict.
+/// lost branch becomes a conflict. The caller removes or replaces the bodies and the key.
 pub(super) fn replace_by_remote(
     state: &mut impl StateWrite,
     key: SessionKey,
@@ -173,7 +173,7 @@ pub(super) fn replace_by_remote(
             if live.has_lost_write(lost, state.format()) {
                 conflict::keep_as_conflict(state, key, live, now)?;
             }
-            write::remove_content(state, key, live)?;
+            write::cancel_expiry(state, key.tenant, key.session, live.expires);
             blind_index::update_tokens(state, key, &live.index_tokens, &[])?;
             alerts::leave(state, key, live);
             leave_feed(state, live.feed_position);
@@ -192,7 +192,6 @@ pub(super) fn replace_by_remote(
                 };
                 conflict.put(state, key, tombstone.version);
             }
-            write::remove_deleted_content(state, key, tombstone)?;
             leave_feed(state, tombstone.change);
         }
         Some(Record::Moved(away)) => leave_feed(state, away.change),

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use super::failover::{LostBranch, is_newer, replace_by_remote};
 use super::feed::edit_counts;
 use super::feed_progress::FeedProgress;
-use super::{conflict, leave_feed, refresh_position};
+use super::{conflict, copy_content, leave_feed, refresh_position};
+use crate::format::Format;
 use crate::id::{RegionId, SessionId, SessionKey, ShardId, TenantId, Version};
 use crate::limits::TOMBSTONE_TTL;
 use crate::shard::erase::count_repeated_erasure;
 use crate::shard::record::{Live, Record, Tombstone};
 use crate::shard::{
-    Event, Moved, Outcome, Rejection, RememberedRequests, SessionTransfer, chunk, encryption_keys,
+    Event, Moved, Outcome, Rejection, RememberedRequests, SessionTransfer, encryption_keys,
     idempotency, versions, write,
 };
 use crate::state::{Due, Key, StateError, StateWrite};
@@ -123,25 +124,29 @@ fn uncount(state: &mut impl StateWrite, tenant: TenantId) -> Result<(), StateErr
     })
 }
 
-/// Removes what the shard has of a session that comes to live here. The key stays, because it is the same.
+/// Removes what the shard has of a session that comes to live here. The key stays, because it is the same. Since
+/// format 16, so do the bodies of a copy: its record is returned for [`versions::install_over_copy`].
 pub(in crate::shard) fn replace_by_live(
     state: &mut impl StateWrite,
     key: SessionKey,
     lost: &[LostBranch],
     now: UnixMillis,
-) -> Result<(), StateError> {
+) -> Result<Option<Live>, StateError> {
     match Record::load(state, key.tenant, key.session)? {
         Some(Record::Replica(copied)) => {
             keep_if_on_lost_branch(state, key, &copied, lost, now)?;
-            versions::release_body(state, key, &copied.live)?;
             leave_feed(state, copied.pointer.change);
             uncount(state, key.tenant)?;
+            if state.format() >= Format::WHOLE_FAILOVER {
+                return Ok(Some(copied.live));
+            }
+            versions::release_body(state, key, &copied.live)?;
         }
         Some(Record::Moved(away)) => leave_feed(state, away.change),
         Some(Record::Tombstone(tombstone)) => leave_feed(state, tombstone.change),
         Some(Record::Live(_) | Record::Erased(_)) | None => {}
     }
-    Ok(())
+    Ok(None)
 }
 
 impl FeedBatch {
@@ -166,7 +171,7 @@ impl FeedBatch {
         if self.round < before.round {
             return Ok(Outcome::Rejected(Rejection::OutdatedRound));
         }
-        let mut missing = Vec::new();
+        let (mut missing, mut incomplete) = (Vec::new(), Vec::new());
         for (tenant, session, sent) in &self.sessions {
             let key = SessionKey::new(*tenant, *session);
             let took = match sent {
@@ -194,8 +199,14 @@ impl FeedBatch {
             match took {
                 Ok(()) | Err(Rejection::Erased) => {}
                 Err(Rejection::ChunksMissing(chunks)) => missing.extend(chunks),
+                Err(Rejection::GoodVersionsMissing(sessions)) => incomplete.extend(sessions),
                 Err(rejection) => return Ok(Outcome::Rejected(rejection)),
             }
+        }
+        if !incomplete.is_empty() {
+            return Ok(Outcome::Rejected(Rejection::GoodVersionsMissing(
+                incomplete,
+            )));
         }
         if !missing.is_empty() {
             return Ok(Outcome::Rejected(Rejection::ChunksMissing(missing)));
@@ -247,18 +258,14 @@ impl FeedBatch {
         if let Some(refusal) = encryption_keys::refusal(state, session_key.tenant, &arrival.key)? {
             return Ok(Err(refusal));
         }
-        let chunks = arrival.body.chunks();
-        let missing = chunk::missing(state, session_key.tenant, chunks)?;
-        if !missing.is_empty() {
-            return Ok(Err(Rejection::ChunksMissing(missing)));
+        if let Some(missing) = copy_content::missing(state, session_key, record.as_ref(), arrival)?
+        {
+            return Ok(Err(missing));
         }
-        // The new references come first, because both versions may share a chunk.
-        chunk::add_references(state, chunks)?;
         let mut away = Moved::new(live.home, live.version.epoch, now);
         match &record {
             Some(Record::Replica(copied)) => {
                 keep_if_on_lost_branch(state, session_key, copied, &live.lost_branches, now)?;
-                versions::release_body(state, session_key, &copied.live)?;
                 // If the session moved there from here, a region that takes over from there may not have received the
                 // pointer. So it keeps its position in the feed.
                 away.change = copied.pointer.change;
@@ -280,14 +287,14 @@ impl FeedBatch {
                 })?;
             }
         }
+        let live = copy_content::replace(state, session_key, record.as_ref(), arrival)?;
         state.put(
             Key::WrappedKey(session_key.tenant, session_key.session),
             arrival.key.0.clone(),
         );
-        versions::put_body(state, session_key, live, &arrival.body);
         let copied = SessionReplica {
             pointer: away,
-            live: live.clone(),
+            live,
             round: self.round,
         };
         // If the home region is lost, a client may retry its request here.
@@ -321,8 +328,13 @@ pub(in crate::shard) fn keep_as_replica(
     mut live: Live,
     away: Moved,
 ) -> Result<Moved, StateError> {
-    versions::remove_older(state, key, &live)?;
-    live.forget_list();
+    if state.format() >= Format::WHOLE_FAILOVER {
+        versions::keep_only_good(state, key, &mut live)?;
+    } else {
+        versions::remove_older(state, key, &live)?;
+        live.forget_list();
+        live.revisions = 0;
+    }
     write::cancel_expiry(state, key.tenant, key.session, live.expires);
     edit_counts(state, key.tenant, |it| {
         it.replicas = it.replicas.saturating_add(1);
@@ -335,7 +347,6 @@ pub(in crate::shard) fn keep_as_replica(
         pointer: away,
         live: Live {
             moving: None,
-            revisions: 0,
             ..live
         },
         round: 0,
@@ -365,7 +376,10 @@ fn store_deletion(
             remove_replica(state, key, copied)?;
             leave_feed(state, copied.pointer.change);
         }
-        record => replace_by_remote(state, key, record.as_ref(), lost, now, events)?,
+        record => {
+            replace_by_remote(state, key, record.as_ref(), lost, now, events)?;
+            copy_content::remove(state, key, record.as_ref())?;
+        }
     }
     let tombstone = Tombstone {
         version,
@@ -407,6 +421,7 @@ fn replace_by_pointer(
         }
         record => {
             replace_by_remote(state, key, record.as_ref(), lost, now, events)?;
+            copy_content::remove(state, key, record.as_ref())?;
             None
         }
     };

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `feed.rs` | the changes of this shard, in order |
 //! | `follow.rs` | the copies of sessions that live in other regions |
+//! | `copy_content.rs` | replaces the stored bodies of a session by those of its home region |
 //! | `feed_progress.rs` | how far the changes of other regions' shards are received |
 //! | `failover.rs` | takeover of a lost region's sessions, and the region's return |
 //! | `conflict.rs` | versions of lost branches, until a client or an operator chooses |
@@ -29,6 +30,7 @@
 //!   error, and never older content.
 
 mod conflict;
+mod copy_content;
 mod failover;
 mod feed;
 mod feed_progress;
@@ -57,7 +59,7 @@ use bincode::{Decode, Encode};
 
 use crate::id::{RegionId, SessionKey, ShardId, TenantId};
 use crate::placement::Split;
-use crate::shard::{Event, Outcome, sweep};
+use crate::shard::{Event, HandoverStep, Outcome, sweep};
 use crate::state::{StateError, StateWrite};
 use crate::tenant::replication::ReplicationKind;
 use crate::time::UnixMillis;
@@ -94,6 +96,8 @@ pub enum ReplicationStep {
     /// Gives the children of these splits in another region the [`FeedProgress`] of their parents, unless they have
     /// one. It comes before any batch that was made after the splits. Since format 15.
     InheritProgress(RegionId, Vec<Split>),
+    /// Brings older versions from a region that was lost to their session's home. Since format 16.
+    Handover(SessionKey, HandoverStep),
 }
 
 impl ReplicationStep {
@@ -101,6 +105,7 @@ impl ReplicationStep {
     pub(super) fn weight(&self) -> usize {
         match self {
             Self::ApplyBatch(batch) => batch.weight(),
+            Self::Handover(_, step) => step.weight(),
             Self::SetReplication { sessions: key, .. } | Self::RemoveReplicas(key, _) => {
                 key.len().saturating_mul(24)
             }
@@ -127,6 +132,7 @@ impl ReplicationStep {
                 replication_kind: backing,
                 resend: again,
             } => feed::set_replication(state, sessions, *backing, *again)?,
+            Self::Handover(key, step) => return step.apply(state, *key, now),
             Self::SentToRegions(tenant, regions) => feed::note_sent_to(state, *tenant, *regions)?,
             Self::RemoveReplicas(sessions, round) => {
                 follow::remove_replicas(state, sessions, *round)?

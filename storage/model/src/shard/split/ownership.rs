@@ -37,6 +37,7 @@ pub const fn is_inherited(key: &Key) -> bool {
         | Key::RevisionBody(..)
         | Key::StagedSession(..)
         | Key::PendingRedirect(..)
+        | Key::PendingHandover(..)
         | Key::TenantKeys(..)
         | Key::IndexToken(..)
         | Key::FeedEntry(..)
@@ -139,6 +140,7 @@ pub(super) fn slot_of_key(key: &Key) -> Option<Slot> {
         | Key::Retained(_, _, session, _)
         | Key::StagedSession(_, session)
         | Key::PendingRedirect(_, session)
+        | Key::PendingHandover(_, session)
         | Key::IndexToken(_, _, session)
         | Key::Conflict(_, session, _)
         | Key::Placeholder(_, session)
@@ -201,6 +203,7 @@ pub fn slot_of_command(command: &Command) -> Option<Slot> {
         }
         Command::Replicate(ReplicationStep::Replace(step)) => Some(step.key.session),
         Command::Replicate(ReplicationStep::Failover(step)) => session_of_failover(step),
+        Command::Replicate(ReplicationStep::Handover(key, _)) => Some(key.session),
         Command::Records(step) => {
             if let RecordStep::DropPointer(key, _) | RecordStep::Cancel(key, _) = **step {
                 Some(key.session)

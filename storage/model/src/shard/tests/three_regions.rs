@@ -168,6 +168,7 @@ impl World {
             sessions: sessions.collect(),
         };
         let moved = batch.upto > stream.received_upto;
+        let batch = self.with_good_versions(from, to, batch);
         self.take(to, batch.clone());
         self.old.push((to, batch));
         moved

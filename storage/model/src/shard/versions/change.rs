@@ -39,17 +39,17 @@ impl Released {
 }
 
 /// A list while it is changed.
-struct Edit {
+pub(super) struct Edit {
     key: SessionKey,
-    older: Vec<Listed>,
+    pub(super) older: Vec<Listed>,
     /// The versions that were taken out of `older`.
-    dropped: Vec<Listed>,
+    pub(super) dropped: Vec<Listed>,
     /// The bytes of the list that the tenant's sum has.
     counted: u64,
 }
 
 impl Edit {
-    fn of(key: SessionKey, older: Vec<Listed>) -> Self {
+    pub(super) fn of(key: SessionKey, older: Vec<Listed>) -> Self {
         Self {
             key,
             counted: list::plain_bytes(&older),
@@ -59,7 +59,11 @@ impl Edit {
     }
 
     /// Decodes the record's list, or converts the rows of an earlier format.
-    fn open(state: &mut impl StateWrite, key: SessionKey, live: &Live) -> Result<Self, StateError> {
+    pub(super) fn open(
+        state: &mut impl StateWrite,
+        key: SessionKey,
+        live: &Live,
+    ) -> Result<Self, StateError> {
         let mut edit = Self::of(key, list::decode(live)?.unwrap_or_default());
         if edit.older.is_empty() && live.revisions > 0 {
             for (version, revision) in revision::rows(state, key, MAX_OLDER_VERSIONS)? {
@@ -82,7 +86,43 @@ impl Edit {
         let is_free = |slot: &u8| Some(*slot) != base && !self.is_needed(*slot);
         let dropped = self.dropped.iter().flat_map(Listed::slots).find(is_free);
         let slot = dropped.or_else(|| (0..=u8::MAX).find(is_free));
-        slot.ok_or_else(|| StateError::Damaged("a session lists too many versions".to_owned()))
+        slot.ok_or_else(too_many_versions)
+    }
+
+    /// Sorts a list that has versions of several regions, and drops the oldest ordinary ones for which it has no room.
+    fn sort_and_limit(&mut self, live: &Live) {
+        self.older.sort_by_key(|listed| listed.version);
+        while self.older.len() > MAX_OLDER_VERSIONS {
+            let ordinary = self.older.iter().position(|listed| !listed.is_good(live));
+            self.dropped.push(self.older.remove(ordinary.unwrap_or(0)));
+        }
+    }
+
+    /// Gives the list to a record from another region, and stores that record's body. `before` is the record that had
+    /// the list. Its current version must be in `older` or `dropped`.
+    pub(super) fn finish_for(
+        mut self,
+        state: &mut impl StateWrite,
+        before: Option<&Live>,
+        live: &mut Live,
+        body: &Body,
+    ) -> Result<(), StateError> {
+        self.sort_and_limit(live);
+        let (key, slot) = (self.key, self.free_slot(None)?);
+        live.forget_slots();
+        if let Some(before) = before {
+            let rows = before.versions();
+            live.edit_versions(|versions| {
+                (versions.due, versions.retained) = (rows.due, rows.retained);
+                (versions.slot, versions.has_handover) = (slot, rows.has_handover);
+            });
+            if !self.older.is_empty() {
+                live.take_base_of(before);
+            }
+        }
+        let released = self.finish(state, live, EarlyRows::Stay)?;
+        put_body(state, key, live, body);
+        released.apply(state, key.tenant)
     }
 
     /// Deletes the dropped bodies and their bases, but for those whose slots another version needs.
@@ -110,7 +150,7 @@ impl Edit {
         Ok(Released { chunks, retained })
     }
 
-    fn finish(
+    pub(super) fn finish(
         self,
         state: &mut impl StateWrite,
         live: &mut Live,
@@ -119,6 +159,10 @@ impl Edit {
         list::store(state, self.key, live, &self.older, early);
         self.delete_dropped(state, live)
     }
+}
+
+fn too_many_versions() -> StateError {
+    StateError::Damaged("a session lists too many versions".to_owned())
 }
 
 fn writes_rows(state: &impl StateWrite) -> bool {
@@ -172,6 +216,7 @@ pub(in crate::shard) fn archive_current(
         has_chunks: live.chunks > 0,
         equal_versions,
         note: versions.note.take(),
+        needs_handover: false,
     });
     edit.dropped = keep::take_surplus(&mut edit.older, live, retention, now);
     let slot = edit.free_slot(base)?;
@@ -291,6 +336,39 @@ pub(in crate::shard) fn install(
         edit.older.push(listed);
     }
     edit.older.reverse();
+    edit.finish(state, live, EarlyRows::Move)?
+        .apply(state, key.tenant)
+}
+
+/// Adds older versions from another region, except contents that the session has. Their chunks have their references
+/// already.
+pub(super) fn add_older(
+    state: &mut impl StateWrite,
+    key: SessionKey,
+    live: &mut Live,
+    older: Vec<(Version, Revision, Body)>,
+) -> Result<(), StateError> {
+    if older.is_empty() {
+        return Ok(());
+    }
+    let mut edit = Edit::open(state, key, live)?;
+    for (version, revision, body) in older {
+        let mut listed = Listed::of(version, revision, None);
+        if live.has_content(&edit.older, &listed) {
+            chunk::remove_references(state, body.chunks())?;
+            continue;
+        }
+        let is_current = |slot: u8| live.versions().slots().any(|current| current == slot);
+        let slot = (0..=u8::MAX).find(|slot| !is_current(*slot) && !edit.is_needed(*slot));
+        listed.slot = Some(slot.ok_or_else(too_many_versions)?);
+        state.put(listed.place(key).0, encode(&body));
+        edit.older.push(listed);
+        edit.sort_and_limit(live);
+        // The next version may take the slot of a dropped one.
+        let released = edit.delete_dropped(state, live)?;
+        chunk::remove_references(state, &released.chunks)?;
+        edit.dropped.clear();
+    }
     edit.finish(state, live, EarlyRows::Move)?
         .apply(state, key.tenant)
 }

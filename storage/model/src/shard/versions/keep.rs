@@ -61,6 +61,19 @@ impl Live {
                 && !lost.any(|branch| branch.contains(version)))
     }
 
+    /// Whether the current version or one of `older` has the content of `other`.
+    pub(super) fn has_content(&self, older: &[Listed], other: &Listed) -> bool {
+        let first = other.first_version();
+        self.equal_versions.first_version(self.version) == first
+            || older.iter().any(|listed| listed.first_version() == first)
+    }
+
+    pub(super) fn is_on_lost_branch(&self, version: Version) -> bool {
+        self.lost_branches
+            .iter()
+            .any(|branch| branch.contains(version))
+    }
+
     pub(super) fn is_good(&self, stored: Version, equal: &EqualVersions) -> bool {
         let mut good = self.sharing().good_versions.iter().take(MAX_GOOD_VERSIONS);
         good.any(|version| self.is_same_content(stored, equal, *version))

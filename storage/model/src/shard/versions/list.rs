@@ -38,11 +38,13 @@ pub(super) struct Listed {
     pub(super) has_chunks: bool,
     pub(super) equal_versions: EqualVersions,
     pub(super) note: Option<Blob>,
+    /// In a copy: whether the session's home region may lack this version. Since format 16.
+    pub(super) needs_handover: bool,
 }
 
 tagged_fields!(Listed {
     1: version, 2: slot, 3: written, 4: replaced, 5: plain_bytes
-} optional { 6: until, 7: has_chunks, 8: equal_versions, 9: note, 10: base });
+} optional { 6: until, 7: has_chunks, 8: equal_versions, 9: note, 10: base, 11: needs_handover });
 
 impl Listed {
     pub(super) fn of(version: Version, revision: Revision, slot: Option<u8>) -> Self {
@@ -57,6 +59,7 @@ impl Listed {
             has_chunks: !revision.chunks.is_empty(),
             equal_versions: revision.equal_versions.0,
             note: revision.note.0,
+            needs_handover: false,
         }
     }
 
@@ -77,6 +80,11 @@ impl Listed {
             Some(slot) => BodyPlace::of_slot(key, slot),
             None => BodyPlace(Key::RevisionBody(key.tenant, key.session, self.version)),
         }
+    }
+
+    /// Identifies its content, whichever equal version a region has stored it under.
+    pub(super) fn first_version(&self) -> Version {
+        self.equal_versions.first_version(self.version)
     }
 
     /// The slots that it needs.
@@ -164,6 +172,12 @@ pub(super) fn store(
     );
     move_row(state, before.due, due, |at| due_key(key, at));
     move_row(state, before.retained, retained, |at| retained_key(key, at));
+    let has_handover = older.iter().any(|listed| listed.needs_handover);
+    if has_handover && !before.has_handover {
+        state.put(handover_key(key), Bytes::new());
+    } else if before.has_handover && !has_handover {
+        state.delete(handover_key(key));
+    }
     let fields = older.len().saturating_mul(LISTED_BYTES);
     let capacity = older
         .iter()
@@ -173,6 +187,7 @@ pub(super) fn store(
     live.revisions = u32::try_from(older.len()).unwrap_or(u32::MAX);
     live.edit_versions(|versions| {
         (versions.older, versions.due, versions.retained) = (encoded, due, retained);
+        versions.has_handover = has_handover;
     });
 }
 
@@ -191,6 +206,9 @@ pub(super) fn remove_rows(state: &mut impl StateWrite, key: SessionKey, live: &L
     let versions = live.versions();
     move_row(state, versions.due, None, |at| due_key(key, at));
     move_row(state, versions.retained, None, |at| retained_key(key, at));
+    if versions.has_handover {
+        state.delete(handover_key(key));
+    }
 }
 
 fn move_row(
@@ -208,6 +226,10 @@ fn move_row(
     if let Some(to) = to {
         state.put(key_at(to), Bytes::new());
     }
+}
+
+pub(super) const fn handover_key(key: SessionKey) -> Key {
+    Key::PendingHandover(key.tenant, key.session)
 }
 
 const fn due_key(key: SessionKey, at: UnixMillis) -> Key {
@@ -244,5 +266,6 @@ pub(in crate::shard) fn checked_rows(key: SessionKey, live: &Live) -> (Vec<Key>,
     }
     keys.extend(versions.due.map(|at| due_key(key, at)));
     keys.extend(versions.retained.map(|at| retained_key(key, at)));
+    keys.extend(versions.has_handover.then(|| handover_key(key)));
     (keys, plain_bytes(&older))
 }

@@ -8,6 +8,8 @@
 //! |---|---|
 //! | `read.rs` | bodies and lists, for readers |
 //! | `change.rs` | what commands do to the versions |
+//! | `copies.rs` | the good versions of copies in other regions |
+//! | `handover.rs` | brings the history of a region that was lost to the session's new home |
 //! | `deltas.rs` | ends deltas before their base outlives its version |
 //! | `keep.rs` | which versions stay |
 //! | `list.rs` | the list in the record, and its two rows |
@@ -19,7 +21,9 @@
 //! - V-3: Slots have a meaning only in the view from which the record was read. They never leave the shard.
 
 mod change;
+mod copies;
 mod deltas;
+mod handover;
 mod keep;
 mod list;
 mod read;
@@ -28,7 +32,9 @@ pub(super) use change::{
     Released, archive_current, drop_surplus, install, note_good_versions, put_body, release_body,
     remove_expired, remove_older, trim_one,
 };
+pub(super) use copies::{install_over_copy, keep_only_good, lacks_good_versions, store_copy};
 pub use deltas::{EXPANSION_LEAD, ExpandDelta, newest_delta};
+pub use handover::{HandoverStep, next_handover, pending_handovers};
 pub use keep::{KEPT_DAYS, MAX_GOOD_VERSIONS, MAX_OLDER_VERSIONS};
 #[cfg(test)]
 pub(super) use list::checked_rows;
@@ -58,9 +64,15 @@ pub struct Versions {
     retained: Option<UnixMillis>,
     /// When the days of the oldest base end. Unlike slots, it travels with the session.
     bases_until: Option<UnixMillis>,
+    /// Whether the list has a `PendingHandover` row. Since format 16.
+    has_handover: bool,
+    /// Only in an update for a copy: the good versions that the copy must keep, without slots and notes. Since format 16.
+    named_good: Vec<list::Listed>,
 }
 
-tagged_fields!(Versions {} optional { 1: note, 2: slot, 3: older, 4: due, 5: retained, 6: base, 7: bases_until });
+tagged_fields!(Versions {} optional {
+    1: note, 2: slot, 3: older, 4: due, 5: retained, 6: base, 7: bases_until, 8: has_handover, 9: named_good
+});
 
 impl Versions {
     /// The slots that the current version needs.
@@ -78,6 +90,8 @@ static UNLISTED: Versions = Versions {
     due: None,
     retained: None,
     bases_until: None,
+    has_handover: false,
+    named_good: Vec::new(),
 };
 
 /// The encoded size of [`Versions`] without its blobs, in bytes.
@@ -111,6 +125,7 @@ impl Live {
     pub(super) fn forget_list(&mut self) {
         self.edit_versions(|versions| {
             (versions.older, versions.due, versions.retained) = (None, None, None);
+            (versions.has_handover, versions.named_good) = (false, Vec::new());
         });
     }
 

@@ -264,7 +264,10 @@ pub(in crate::shard) fn older_for_transfer(
     Ok(taken)
 }
 
-fn load_older(state: &impl StateRead, key: SessionKey) -> Result<Vec<Listed>, StateError> {
+pub(super) fn load_older(
+    state: &impl StateRead,
+    key: SessionKey,
+) -> Result<Vec<Listed>, StateError> {
     let mut record = Record::load(state, key.tenant, key.session)?;
     match record.as_mut().and_then(Record::content_mut) {
         Some(live) => older(state, key, live),
@@ -272,7 +275,11 @@ fn load_older(state: &impl StateRead, key: SessionKey) -> Result<Vec<Listed>, St
     }
 }
 
-fn older(state: &impl StateRead, key: SessionKey, live: &Live) -> Result<Vec<Listed>, StateError> {
+pub(super) fn older(
+    state: &impl StateRead,
+    key: SessionKey,
+    live: &Live,
+) -> Result<Vec<Listed>, StateError> {
     if live.revisions == 0 {
         return Ok(Vec::new());
     }

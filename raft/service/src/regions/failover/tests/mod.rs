@@ -6,6 +6,7 @@
 //! | `leases.rs` | leases alone, on clocks that run too fast or too slow |
 //! | `cut_off.rs` | a region is cut off at any moment |
 //! | `successor.rs` | what a successor has, and a region that returns |
+//! | `versions.rs` | good versions after a takeover, and the whole history after the return |
 //! | `quorum.rs` | all regions are isolated |
 //! | `operator.rs` | a region is evacuated, filled again, and declared lost |
 //! | `moves.rs` | sessions with copies move |
@@ -56,6 +57,7 @@ mod sink;
 mod spending_caps;
 mod splits;
 mod successor;
+mod versions;
 mod webhooks;
 
 use std::collections::BTreeMap;

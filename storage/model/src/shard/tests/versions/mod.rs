@@ -1,5 +1,6 @@
 //! Tests the list of versions in the record: its bytes, and the good and daily versions.
 
+mod failover;
 mod formats;
 mod keys_of_a_write;
 
