@@ -10,6 +10,7 @@ use model::id::{GroupId, RegionId, SessionKey};
 use model::meta::RegionState;
 use model::shard::{Command, Erase, FailoverStep, Location, Record, ReplicationStep};
 use model::state::StateError;
+use model::tagged::Added;
 use model::tenant::replication::ReplicationMode;
 
 use super::backfill::read_page;
@@ -126,6 +127,7 @@ impl Leftovers {
                     loss,
                     home,
                     number: lost.number,
+                    locks_since: Added(None),
                     all: true,
                     sessions,
                 };

@@ -77,6 +77,12 @@ impl FakeRegions {
         self.cluster.meta.upgrade();
     }
 
+    /// Regions that write this format until [`Self::upgrade`].
+    #[must_use]
+    pub fn writing(format: Format) -> Self {
+        Self::with_nodes([1.0; 3], format, |region| vec![node_of(region)])
+    }
+
     fn with_nodes(
         clock_rates: [f64; 3],
         format: Format,

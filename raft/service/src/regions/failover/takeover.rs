@@ -10,12 +10,16 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use model::id::{RegionId, SessionKey, TenantId, Version};
-use model::meta::{LOSS_TIMEOUT, Loss, RegionState};
+use model::meta::{LOSS_TIMEOUT, Loss, RENEW_INTERVAL, RegionState};
 use model::placement::ShardTable;
 use model::shard::{
     self, Command, FailoverStep, Location, MoveStep, Moved, Record, ReplicationStep,
     SessionTransfer, TakeoverState,
 };
+use model::sharing::MAX_LOCK_TTL;
+use model::tagged::Added;
+use model::tenant::replication::successor;
+use model::time::UnixMillis;
 use tokio::time::{Instant, timeout};
 
 use super::Failover;
@@ -51,12 +55,18 @@ struct LostRegion<'a> {
 
 impl LostRegion<'_> {
     /// The step that makes the copies of these sessions live in this region, `home`.
-    fn promote(&self, home: RegionId, sessions: Vec<SessionKey>) -> ReplicationStep {
+    fn promote(
+        &self,
+        home: RegionId,
+        sessions: Vec<SessionKey>,
+        locks_since: Option<UnixMillis>,
+    ) -> ReplicationStep {
         ReplicationStep::Failover(Box::new(FailoverStep::Promote {
             from: self.region,
             loss: self.standing.losses,
             home,
             number: self.lost.number,
+            locks_since: Added(locks_since),
             all: self.lost.by_operator,
             sessions,
         }))
@@ -215,7 +225,7 @@ impl Failover {
         while let Some(from) = next {
             let (records, more) = read_page(&View::of(group)?, from, None)?;
             next = more;
-            let mut sessions = Vec::new();
+            let mut batches: BTreeMap<_, Vec<_>> = BTreeMap::new();
             for (key, record) in records {
                 if let Record::Replica(copied) = record
                     && copied.pointer.home == lost_region.region
@@ -225,12 +235,13 @@ impl Failover {
                     && self.wants_takeover(lost_region, key.tenant)?
                     && self.successor(lost_region, key.tenant)? == Some(self.node.region)
                 {
-                    sessions.push(key);
+                    let locks_since = self.locks_since(lost_region, key.tenant)?;
+                    batches.entry(locks_since).or_default().push(key);
                 }
             }
-            if !sessions.is_empty() {
+            for (locks_since, sessions) in batches {
                 count += sessions.len();
-                let promote = lost_region.promote(self.node.region, sessions);
+                let promote = lost_region.promote(self.node.region, sessions, locks_since);
                 self.proposer
                     .propose_replication_step(group, promote)
                     .await?;
@@ -274,6 +285,33 @@ impl Failover {
         }))
     }
 
+    /// The start of the outage, if a tenant's locks survive it. They do only in the region for which its writes have
+    /// waited: if that one is lost too, the copies here may lack a release.
+    fn locks_since(
+        &self,
+        lost_region: &LostRegion<'_>,
+        tenant: TenantId,
+    ) -> Result<Option<UnixMillis>, TryError> {
+        let awaited = self
+            .replication
+            .residency_of(tenant)?
+            .and_then(|residency| {
+                successor(lost_region.region, &lost_region.regions, &residency, |_| {
+                    false
+                })
+            });
+        if awaited != Some(self.node.region) || !self.replication.keeps_locks(tenant)? {
+            return Ok(None);
+        }
+        // An estimate is enough. If it is too early, an abandoned lock delays the next agent once more.
+        let undeclared = if lost_region.lost.by_operator {
+            MAX_LOCK_TTL
+        } else {
+            self.node.config.region_loss_timeout + RENEW_INTERVAL
+        };
+        Ok(Some(lost_region.lost.since.minus(undeclared)))
+    }
+
     /// Resolves sessions that were moving here from the lost region.
     async fn resolve_staged(
         &self,
@@ -314,7 +352,8 @@ impl Failover {
         // After the takeover, nothing more is taken over: the session waits until its region returns.
         let taken = TakeoverState::load(&View::of(group)?, lost_region.region)?;
         let is_over = taken.loss >= lost_region.standing.losses;
-        let alone = lost_region.promote(self.node.region, vec![key]);
+        let locks_since = self.locks_since(lost_region, key.tenant)?;
+        let alone = lost_region.promote(self.node.region, vec![key], locks_since);
         if successor == self.node.region {
             return match is_over {
                 true => Ok(()),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use model::format::Format;
 use model::id::{RegionId, TenantId};
 use model::shard::{FeedPosition, ShardHead};
 use model::tenant::replication::ReplicationMode;
@@ -60,6 +61,13 @@ impl Replication {
             return Err(TryError::NotReady(NotReadyReason::SuccessorBehind));
         }
         Ok(())
+    }
+
+    /// Whether a tenant's locks survive a takeover: no change of them is acknowledged without the successor.
+    pub(crate) fn keeps_locks(&self, tenant: TenantId) -> Result<bool, TryError> {
+        Ok(self.node.has_other_regions()
+            && self.tenant_replication(tenant)?.requires_successor()
+            && self.node.writes_format(Format::WHOLE_FAILOVER)?)
     }
 
     /// Whether only the leader can decide if a session may be shown, because only the leader tracks what the successor

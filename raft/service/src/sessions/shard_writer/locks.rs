@@ -2,17 +2,20 @@
 //!
 //! `apply` checks all of this again. The leader does it first to name the holder in a refusal, and to keep the order of
 //! the waiters. Guarantee: once the leader has refused a token as ended, no write with it is applied, also not one that was
-//! proposed earlier.
+//! proposed earlier, and not in a region that takes over.
 
 use std::time::Duration;
 
-use interface::{LockStatus, Refused, ShareOp, SharingReport, WriteOp};
+use interface::{LockStatus, Refused, ShareOp, SharingReport, WriteOp, wait_released};
 use model::id::{SessionKey, Version};
 use model::scope::KeyScope;
-use model::shard::{Live, Lock, LockUpdate, Record, ShardHead, Share, SharingState};
-use model::sharing::{LockToken, MAX_HOLDER_BYTES, MAX_LOCK_TTL, SharingRefusal};
+use model::shard::{
+    Command, Live, Lock, LockUpdate, Outcome, Record, Rejection, ShardHead, Share, SharingState,
+};
+use model::sharing::{DEFAULT_LOCK_TTL, LockToken, MAX_HOLDER_BYTES, MAX_LOCK_TTL, SharingRefusal};
 use model::time::UnixMillis;
 
+use super::propose::rejected;
 use super::share::{ShareRound, refuse};
 use super::{RoundResult, ShardWriter, WriteJob};
 use crate::encryption::content::{self, ContentError};
@@ -85,6 +88,69 @@ impl WriteJob<'_> {
 }
 
 impl ShardWriter {
+    /// Ends the round of a write that does not fit the lock, or that must first end an expired one.
+    pub(super) async fn stop_at_lock(
+        &self,
+        job: &WriteJob<'_>,
+        view: &View,
+        live: &Live,
+        now: UnixMillis,
+    ) -> Result<RoundResult, TryError> {
+        check_not_moving(live)?;
+        if live.sharing().has_renewable_expired_lock(now) {
+            return self.end_expired_lock(job, live).await;
+        }
+        self.refuse_for_lock(job, view, live.sharing(), now).await
+    }
+
+    /// Ends an expired lock that a takeover could renew, so that the successor region learns of its end.
+    pub(super) async fn end_expired_lock(
+        &self,
+        job: &WriteJob<'_>,
+        live: &Live,
+    ) -> Result<RoundResult, TryError> {
+        let key = job.session_key();
+        self.replication.note_acknowledged(job.group, key, false)?;
+        let end = Command::Share(Box::new(Share {
+            key,
+            not_after: job.request.not_after,
+            ticket: None,
+            expected: live.version,
+            sequence: live.sharing().sequence,
+            held: None,
+            lock: LockUpdate::End,
+            update: None,
+            index_tokens: None,
+            broken_by: None,
+            alerts: None,
+        }));
+        let outcome = job.group.propose(end, job.deadline).await;
+        match outcome.map_err(from_tick_error)? {
+            // After a deletion, the next round decides. It may have been an earlier try of this request.
+            Outcome::Rejected(rejection) if rejection != Rejection::NotFound => {
+                rejected(&rejection)
+            }
+            _ => Ok(RoundResult::Again),
+        }
+    }
+
+    /// Returns the error of a write once it is final. A lock is lost only when the successor region has its end: a holder
+    /// that is told so discards its fresh token.
+    pub(super) async fn confirm_error(&self, job: &WriteJob<'_>, error: TryError) -> TryError {
+        if error != TryError::Refused(Refused::Sharing(SharingRefusal::LockLost))
+            || self.replication.keeps_locks(job.request.tenant) == Ok(false)
+        {
+            return error;
+        }
+        let replicated =
+            self.replication
+                .until_replicated(job.group, job.session_key(), job.deadline);
+        wait_released(job.permit, replicated)
+            .await
+            .err()
+            .unwrap_or(error)
+    }
+
     /// Ends the round of a request that lacks the token of the live lock.
     pub(super) async fn refuse_for_lock(
         &self,
@@ -242,6 +308,7 @@ impl ShardWriter {
             (Some(lock), ShareOp::Acquire { .. }) => until.max(lock.until),
             _ => until,
         };
+        let survives = self.replication.keeps_locks(key.tenant)?;
         let share = Share {
             ticket: None,
             held: renewed.map(|lock| lock.token),
@@ -250,6 +317,7 @@ impl ShardWriter {
                 ticket: renewed.map_or(round.ticket, |lock| lock.ticket),
                 until,
                 holder: seal_holder(&sealing_key, key, holder),
+                takeover_ttl: survives.then(|| ttl.min(DEFAULT_LOCK_TTL)),
             }),
             ..round.command()
         };

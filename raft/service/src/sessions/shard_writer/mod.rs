@@ -216,9 +216,13 @@ impl ShardWriter {
         if uses_sharing(job.request) {
             self.node.needs_format(Format::SHARING)?;
         }
-        let mut reply = match &job.request.op {
-            WriteOp::Share(op) => Box::pin(self.share_here(job, op)).await?,
-            _ => self.apply_here(job).await?,
+        let applied = match &job.request.op {
+            WriteOp::Share(op) => Box::pin(self.share_here(job, op)).await,
+            _ => self.apply_here(job).await,
+        };
+        let mut reply = match applied {
+            Ok(reply) => reply,
+            Err(error) => return Err(Box::pin(self.confirm_error(job, error)).await),
         };
         if !job.request.options.wants_report {
             reply.report = WriteReport::default();
@@ -411,9 +415,8 @@ impl ShardWriter {
         {
             return Ok(RoundResult::Refuse(Refused::NotFound));
         }
-        if !job.fits_lock(live.sharing(), now) {
-            locks::check_not_moving(&live)?;
-            return Box::pin(self.refuse_for_lock(job, &view, live.sharing(), now)).await;
+        if !job.fits_lock(live.sharing(), now) || live.sharing().has_renewable_expired_lock(now) {
+            return Box::pin(self.stop_at_lock(job, &view, &live, now)).await;
         }
         let may_give_way =
             job.only_creates() && Expiry::of(&live, job.request.policy.retention, now).is_expired;

@@ -198,6 +198,9 @@ impl ShardWriter {
         };
         match (op, &live) {
             _ if !is_found => Ok(RoundResult::Refuse(Refused::NotFound)),
+            (_, Some(live)) if !op.is_read() && round.state.has_renewable_expired_lock(now) => {
+                self.end_expired_lock(job, live).await
+            }
             (ShareOp::Acquire { ttl, holder, .. }, _) => self.acquire(&round, *ttl, holder).await,
             (ShareOp::Renew { ttl }, _) => self.renew(&round, *ttl).await,
             (ShareOp::Release | ShareOp::Break, _) => self.end_lock(&round).await,

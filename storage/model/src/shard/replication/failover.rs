@@ -24,6 +24,7 @@ use crate::shard::{
     blind_index, chunk, redirects, write,
 };
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
+use crate::tagged::Added;
 use crate::tenant::Policy;
 use crate::time::UnixMillis;
 
@@ -85,6 +86,8 @@ pub enum FailoverStep {
         home: RegionId,
         /// The number of the loss among those of all regions. It determines the epochs.
         number: u32,
+        /// Locks that lived at this time survive. `None` if the copies may be stale. Since format 16.
+        locks_since: Added<Option<UnixMillis>>,
         /// Whether to take over sessions without a lease, too. An operator has declared that the lost region does not
         /// serve them.
         all: bool,
@@ -259,6 +262,7 @@ impl FailoverStep {
                 loss,
                 home,
                 number,
+                locks_since,
                 all,
                 sessions,
             } => {
@@ -270,6 +274,7 @@ impl FailoverStep {
                     from: *from,
                     home: *home,
                     number: *number,
+                    locks_since: locks_since.0,
                     all: *all,
                 };
                 for session_key in sessions {
@@ -387,6 +392,8 @@ struct Takeover {
     home: RegionId,
     /// The number of the loss among those of all regions.
     number: u32,
+    /// Locks that lived at this time survive.
+    locks_since: Option<UnixMillis>,
     /// Whether to take over sessions without a lease, too, as an operator decided.
     all: bool,
 }
@@ -400,12 +407,7 @@ fn promote(
     now: UnixMillis,
     events: &mut Vec<Event>,
 ) -> Result<bool, StateError> {
-    let Takeover {
-        from,
-        home,
-        number,
-        all,
-    } = takeover;
+    let (from, home, number) = (takeover.from, takeover.home, takeover.number);
     let record = Record::load(state, key.tenant, key.session)?;
     let arrived = SessionTransfer::load(state, key)?.filter(|it| it.from == from);
     let copied = match record {
@@ -416,7 +418,7 @@ fn promote(
     };
     let change = copied.as_ref().map(|it| it.live.feed_position);
     let change = change.or_else(|| arrived.as_ref().map(|it| it.live.feed_position));
-    let may = |it: FeedPosition| all || it.leased;
+    let may = |it: FeedPosition| takeover.all || it.leased;
     if !change.flatten().is_some_and(may) {
         return Ok(false);
     }
@@ -449,8 +451,7 @@ fn promote(
     });
     let epoch = own.max(named.saturating_add(epoch_gap(state.format(), number, is_staged_only)));
     live.highest_epoch = epoch;
-    // The lost region may have ended this lock, and given out others.
-    live.end_lock();
+    live.take_over_lock(takeover.locks_since, now);
     let last = live.version;
     add_lost_branch(&mut live.lost_branches, last, epoch);
     if let Some(month) = live.active_months.newest() {

@@ -5,6 +5,7 @@
 //! | `guard.rs` | what a write has read of the sharing state, and what it changes there |
 //! | `share.rs` | `Share`: a change that makes no version |
 //! | `placeholder.rs` | the lock of a session that does not exist yet |
+//! | `takeover.rs` | what becomes of a lock when another region takes the session over |
 //!
 //! The site table and the answers are sealed. `apply` stores them and never reads them.
 //!
@@ -17,11 +18,14 @@
 mod guard;
 pub(super) mod placeholder;
 mod share;
+mod takeover;
 
 pub(super) use guard::guard_of;
 pub use guard::{AnswersUpdate, SitesUpdate, WriteGuard};
 pub use placeholder::{PLACEHOLDER_GRACE, placeholder};
 pub use share::{LockUpdate, Share};
+
+use std::time::Duration;
 
 use crate::codec::Blob;
 use crate::id::Version;
@@ -41,9 +45,12 @@ pub struct Lock {
     pub until: UnixMillis,
     /// The sealed name of the holder.
     pub holder: Blob,
+    /// The time for which a takeover renews the lock. `None` if a takeover ends it, because the successor region may
+    /// miss its end. Since format 16.
+    pub takeover_ttl: Option<Duration>,
 }
 
-tagged_fields!(Lock { 1: token, 2: ticket, 3: until, 4: holder } optional {});
+tagged_fields!(Lock { 1: token, 2: ticket, 3: until, 4: holder } optional { 5: takeover_ttl });
 
 /// The lock, the site table and the answers of a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -179,13 +186,12 @@ impl Live {
     /// Removes a lock whose time is over. It would live again in a region whose log time is behind.
     pub(super) fn remove_ended_lock(&mut self, now: UnixMillis) {
         if let Some(sharing) = self.sharing.as_deref_mut() {
-            sharing.lock.take_if(|lock| lock.until <= now);
-        }
-    }
-
-    pub(super) fn end_lock(&mut self) {
-        if let Some(sharing) = self.sharing.as_deref_mut() {
-            sharing.lock = None;
+            let ended = sharing.lock.take_if(|lock| lock.until <= now);
+            // The copies still have it, so it stays until a leader ends it with a `Share`.
+            if let Some(lock) = ended.filter(|lock| lock.takeover_ttl.is_some()) {
+                let until = UnixMillis(0);
+                sharing.lock = Some(Lock { until, ..lock });
+            }
         }
     }
 

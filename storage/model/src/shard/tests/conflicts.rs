@@ -310,6 +310,7 @@ fn two_regions_that_take_over_a_restored_session_use_different_versions() {
             loss: 1,
             home: region(at),
             number: 1,
+            locks_since: Added(None),
             all: false,
             sessions: vec![SessionKey::new(TENANT, session)],
         };

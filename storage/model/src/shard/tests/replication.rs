@@ -343,6 +343,7 @@ fn a_lost_branch_of_a_restored_session_shares_no_version_with_its_successor() {
             home: region(1),
             // Its block of epochs begins at 0, which is before the session's epoch.
             number: 0,
+            locks_since: Added(None),
             all: false,
             sessions: vec![SessionKey::new(TENANT, session)],
         };
@@ -387,6 +388,7 @@ fn a_restored_session_has_later_epochs_after_each_loss_of_its_region() {
                 loss: number,
                 home: region(at),
                 number,
+                locks_since: Added(None),
                 all: true,
                 sessions: vec![SessionKey::new(TENANT, session)],
             };

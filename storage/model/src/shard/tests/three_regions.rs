@@ -27,6 +27,8 @@ pub(super) struct World {
     /// The region that is lost now.
     pub(super) lost: Option<usize>,
     losses: u32,
+    /// Locks that lived at this time survive a loss.
+    pub(super) locks_since: Option<UnixMillis>,
     /// Acknowledged writes: session, version, and text or `None` for a deletion.
     acknowledged: Vec<(SessionId, Version, Option<u64>)>,
     next: u64,
@@ -48,6 +50,7 @@ impl World {
             old: Vec::new(),
             lost: None,
             losses: 0,
+            locks_since: None,
             acknowledged: Vec::new(),
             next: 0,
         }
@@ -303,6 +306,7 @@ impl World {
             loss: self.losses,
             home: region(to),
             number: self.losses,
+            locks_since: Added(self.locks_since),
             all: false,
             sessions,
         }

@@ -3,6 +3,7 @@
 mod activity;
 mod placeholders;
 mod regions;
+mod takeovers;
 
 use super::*;
 use crate::sharing::{LockToken, MAX_TICKETS, Ticket};
@@ -78,6 +79,7 @@ impl Shard {
             ticket: Ticket([number; 16]),
             until: self.now.plus(TTL),
             holder: blob("h"),
+            takeover_ttl: None,
         };
         Share {
             lock: LockUpdate::Set(lock),
