@@ -52,7 +52,7 @@ pub(super) async fn compete(mut client: Client, stop: CancellationToken) {
     }
 }
 
-/// Keeps a long lock on a session in the agent's region, until a takeover ends it. Then it takes the next one.
+/// Keeps a long lock on a session in the agent's region, and takes the next one if a takeover ends it.
 pub(super) async fn keep(mut client: Client, stop: CancellationToken) {
     let mut last = None;
     while !stop.is_cancelled() {

@@ -9,16 +9,18 @@ const KEPT_OUT: &str = "lock kept a write out";
 const HANDED_OVER: &str = "lock went to a waiter";
 const RENEWED: &str = "lock renewed";
 const MOVED: &str = "lock moved with its session";
+const SURVIVED: &str = "lock survived a takeover";
 const FIRST_SAVE: &str = "lock on a free name created its session";
 /// Counted by the agents, because the rules need no undeletions in the history.
 pub(super) const UNDELETED: &str = "token refused after an undeletion";
 
 /// What must have happened in a campaign besides its faults, by the names under which it is counted.
-pub(in crate::sim) const REQUIRED_EVENTS: [&str; 13] = [
+pub(in crate::sim) const REQUIRED_EVENTS: [&str; 14] = [
     KEPT_OUT,
     HANDED_OVER,
     RENEWED,
     MOVED,
+    SURVIVED,
     FIRST_SAVE,
     UNDELETED,
     refused_after(End::Successor),
@@ -65,6 +67,9 @@ pub(super) fn of(history: &History) -> Vec<&'static str> {
 /// The case that an operation with the lock's token shows.
 fn case_of(lock: &Lock<'_>, op: &Operation) -> Option<&'static str> {
     match (op.request, op.outcome) {
+        (Request::Write(_), Outcome::Done(reply)) if reply.is_takeover_of(lock.reply) => {
+            Some(SURVIVED)
+        }
         (Request::Renew { .. }, Outcome::Done(_)) => Some(RENEWED),
         (Request::Write(_), Outcome::Done(reply)) if lock.reply.version == Version::ZERO => {
             (reply.version == Version::FIRST).then_some(FIRST_SAVE)

@@ -6,6 +6,7 @@
 use std::ptr;
 use std::time::Duration;
 
+use model::id::Version;
 use model::time::UnixMillis;
 
 use super::history::{History, Operation, Outcome, RESTORED_EPOCH, Reply, Request};
@@ -66,11 +67,24 @@ impl<'a> Lock<'a> {
             .filter(move |op| op.token == token)
     }
 
-    /// Whether `op` was acknowledged where the lock counts: without a takeover or a restore between the two. No version
-    /// shows the takeover of a placeholder. So two sessions of one name are compared only if there are no copies.
+    /// Whether `reply` shows takeovers that the lock must survive. A placeholder has no copies, so a lock on a free name
+    /// must do so only after the first save.
+    fn survives_until(&self, reply: Reply) -> bool {
+        let mut losses = self.reply.loss() + 1..=reply.loss();
+        self.history.keeps_locks
+            && reply.is_takeover_of(self.reply)
+            && !losses.any(|loss| self.history.double_losses.contains(&loss))
+            && self
+                .uses()
+                .filter_map(Operation::reply)
+                .any(|own| own.version != Version::ZERO)
+    }
+
+    /// Whether `op` was acknowledged where the lock counts: without a restore, or a takeover that ends it, between the two.
+    /// No version shows the takeover of a placeholder. So two sessions of one name are compared only without copies.
     fn covers(&self, op: &Operation) -> bool {
         op.reply().is_some_and(|reply| {
-            reply.branch() == self.reply.branch()
+            (reply.branch() == self.reply.branch() || self.survives_until(reply))
                 && (reply.session == self.reply.session || !self.history.has_copies)
         })
     }
@@ -82,7 +96,7 @@ impl<'a> Lock<'a> {
             && self.covers(op)
     }
 
-    /// The lock surely lives before this time, unless its session is taken over or restored.
+    /// The lock surely lives before this time, unless a takeover or a restore ends it.
     fn earliest_end(&self) -> UnixMillis {
         let promised = self.uses().filter_map(|op| op.reply()?.until).max();
         let may_end = |op: &&Operation| match op.request {
@@ -120,11 +134,31 @@ impl<'a> Lock<'a> {
         })
     }
 
-    /// The takeover or restore that the version in the answer to `op` shows.
+    /// Whether a takeover may have renewed the lock for `op`. It happened before the first reply that shows it.
+    fn may_be_renewed_for(&self, op: &Operation) -> bool {
+        let (Request::Acquire { ttl, .. }, true) = (self.grant.request, self.history.keeps_locks)
+        else {
+            return false;
+        };
+        let replies = || {
+            let all = self.history.operations.iter();
+            all.filter_map(|other| Some((other.reply()?, other.ended)))
+                .filter(|(reply, _)| reply.is_takeover_of(self.reply))
+        };
+        let last = || replies().map(|(reply, _)| reply.branch()).max();
+        let branch = op.reply().map(Reply::branch).or_else(last);
+        replies()
+            .find(|(reply, _)| Some(reply.branch()) == branch)
+            .is_some_and(|(_, shown)| op.began <= shown.plus(ttl + CLOCK_TOLERANCE))
+    }
+
+    /// The takeover or restore that the version in the answer to `op` shows, if it must end the lock.
     fn later_branch(&self, op: &Operation) -> Option<End> {
         let reply = op.reply()?;
         let end = if reply.version.epoch >= RESTORED_EPOCH {
             End::Restore
+        } else if self.history.keeps_locks {
+            return None;
         } else {
             End::Takeover
         };
@@ -157,7 +191,7 @@ impl<'a> Lock<'a> {
             .filter(|other| other.precedes(op));
         earlier
             .filter_map(|other| self.end_shown_by(other))
-            .chain(self.has_run_out(op).then_some(End::Time))
+            .chain((self.has_run_out(op) && !self.may_be_renewed_for(op)).then_some(End::Time))
             .chain(self.later_branch(op))
             .min()
     }
@@ -204,7 +238,7 @@ impl<'a> Lock<'a> {
             if self.excludes(op) {
                 return Err(self.violation(EXCLUSION, op));
             }
-            // A refusal has no version. A later answer on the lock's branch shows that no takeover explains it.
+            // A refusal has no version. A later answer where the lock counts shows that no takeover explains it.
             if op.token == self.grant.token
                 && matches!(op.outcome, Outcome::LockLost | Outcome::Locked)
                 && all

@@ -1,5 +1,6 @@
 //! What the agents asked of one session or name, and what they were told. All times are those of a perfect clock.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::id::{SessionId, Version};
@@ -56,6 +57,18 @@ impl Reply {
     /// A number that rises with each takeover and restore of the session.
     pub(super) const fn branch(self) -> u32 {
         self.version.epoch / EPOCHS_PER_BRANCH
+    }
+
+    /// The number of the loss after which the session was last taken over. Each loss owns two branches.
+    pub(super) const fn loss(self) -> u32 {
+        self.branch() / 2
+    }
+
+    /// Whether a takeover, and no restore, lies between an earlier reply and this one.
+    pub(super) fn is_takeover_of(self, earlier: Self) -> bool {
+        self.session == earlier.session
+            && self.branch() > earlier.branch()
+            && self.version.epoch < RESTORED_EPOCH
     }
 }
 
@@ -117,6 +130,10 @@ impl Operation {
 pub(super) struct History {
     /// Whether another region can take its sessions over.
     pub(super) has_copies: bool,
+    /// Whether its locks survive a takeover, as with `geo-sync`.
+    pub(super) keeps_locks: bool,
+    /// The numbers of the losses that were declared while another region was lost. These may end any lock.
+    pub(super) double_losses: BTreeSet<u32>,
     /// In the order of their ends.
     pub(super) operations: Vec<Operation>,
     /// Each token that an agent got.

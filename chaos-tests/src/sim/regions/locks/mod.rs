@@ -45,6 +45,8 @@ use history::History;
 const MAX_TRIES: usize = 30;
 /// Pause between two such tries.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// How often the nodes' maps are searched for lost regions.
+const LOSS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Time limit for the creation of a session.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -99,6 +101,11 @@ impl Locks {
             let client = Client::new(lab, &target, region, dice.random());
             tasks.spawn(agents::keep(client, stop.clone()));
         }
+        tasks.spawn(note_double_losses(
+            Arc::clone(lab),
+            locks.targets.clone(),
+            stop.clone(),
+        ));
         Ok(Some(locks))
     }
 
@@ -116,6 +123,7 @@ impl Locks {
             trace: lab.trace.clone(),
             history: Mutex::new(History {
                 has_copies: mode != ReplicationMode::None,
+                keeps_locks: mode == ReplicationMode::GeoSync,
                 ..History::default()
             }),
         });
@@ -140,6 +148,25 @@ impl Locks {
             }
         }
         restored
+    }
+}
+
+/// Tells the histories of each loss that is declared while another region is lost.
+async fn note_double_losses(lab: Arc<Lab>, targets: Vec<Arc<Target>>, stop: CancellationToken) {
+    while !stop.is_cancelled() {
+        sleep(LOSS_CHECK_INTERVAL).await;
+        for (_, endpoint) in lab.all_endpoints() {
+            let map = Arc::clone(&endpoint.host.map().borrow());
+            let losses = map
+                .region_states
+                .values()
+                .filter_map(|state| state.lost.as_ref());
+            for loss in losses.filter(|loss| !loss.lost_before.is_empty()) {
+                for target in &targets {
+                    target.history.lock().double_losses.insert(loss.number);
+                }
+            }
+        }
     }
 }
 

@@ -109,7 +109,7 @@ fn a_token_that_is_taken_after_its_time_is_found() {
 }
 
 #[test]
-fn a_token_may_survive_a_move_but_no_takeover_and_no_restore() {
+fn without_geo_sync_a_token_may_survive_a_move_but_no_takeover_and_no_restore() {
     let write = done(3_000, WRITE, OWN);
     assert_eq!(broken(&[write.in_version(2, 2)]), None);
     for epoch in [EPOCHS_PER_BRANCH, RESTORED_EPOCH] {
@@ -233,4 +233,57 @@ fn a_takeover_counts_as_shown_only_if_nothing_else_ended_the_lock() {
     };
     assert_eq!(refused_at(4_000), ["token refused after a takeover"]);
     assert_eq!(refused_at(8_000), ["token refused after its time"]);
+}
+
+/// The first epoch after the first loss.
+const TAKEN_OVER: u32 = 2 * EPOCHS_PER_BRANCH;
+
+fn broken_with_geo_sync(operations: &[Operation], double_losses: &[u32]) -> Option<&'static str> {
+    let history = History {
+        has_copies: true,
+        keeps_locks: true,
+        double_losses: double_losses.iter().copied().collect(),
+        ..history(operations)
+    };
+    check(&history).err().map(|violation| violation.id)
+}
+
+#[test]
+fn a_geo_sync_lock_that_a_takeover_has_dropped_is_found() {
+    let later = done(9_000, WRITE, None).in_version(TAKEN_OVER, 3);
+    for (op, rule) in [
+        (
+            done(3_000, ACQUIRE, OTHER).in_version(TAKEN_OVER, 1),
+            ONE_HOLDER,
+        ),
+        (
+            done(3_000, WRITE, None).in_version(TAKEN_OVER, 2),
+            EXCLUSION,
+        ),
+        (done(3_000, WRITE, OWN).with(Outcome::LockLost), DURABILITY),
+    ] {
+        assert_eq!(broken_with_geo_sync(&[op, later], &[]), Some(rule));
+        assert_eq!(broken_with_geo_sync(&[op, later], &[2]), Some(rule));
+        assert_eq!(broken_with_geo_sync(&[op, later], &[1]), None);
+    }
+}
+
+#[test]
+fn a_takeover_may_renew_a_geo_sync_lock_once_unless_an_agent_has_seen_its_end() {
+    let write = done(16_000, WRITE, OWN).in_version(TAKEN_OVER, 3);
+    assert_eq!(broken_with_geo_sync(&[write], &[]), None);
+    for other in [
+        done(3_000, Request::Release, OWN),
+        done(7_500, WRITE, OWN).with(Outcome::LockLost),
+        done(7_500, WRITE, None),
+        done(7_500, WRITE, OWN),
+        done(22_000, WRITE, OWN).in_version(TAKEN_OVER, 4),
+        done(17_000, WRITE, OWN).in_version(RESTORED_EPOCH, 4),
+    ] {
+        assert_eq!(
+            broken_with_geo_sync(&[write, other], &[]),
+            Some(FENCING),
+            "{other:?}"
+        );
+    }
 }
