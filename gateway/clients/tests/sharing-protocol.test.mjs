@@ -184,6 +184,17 @@ test('work fails if its lock has run out while the cluster was out of reach', as
   }), { code: 'lock_lost' });
 });
 
+test('a renewal that fails in an outage is retried before the next one is due', async (t) => {
+  const { name } = await loggedIn();
+  const times = [];
+  t.mock.method(SessionApi.prototype, 'renew', () => {
+    times.push(performance.now());
+    return Promise.reject(new PSPError('cut', { code: 'unreachable' }));
+  });
+  await psp.lock(name, { ttlSeconds: 6 }, () => until('a second renewal', () => times.length > 1));
+  assert.ok(times[1] - times[0] < 1900, `${times}`);
+});
+
 test('a page refreshes inside a `lock` of the work, which ends after the refresh', async () => {
   const { name, site, use, stored } = await loggedIn();
   await use(async (page) => {

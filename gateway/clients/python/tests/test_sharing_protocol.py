@@ -305,6 +305,18 @@ def test_work_fails_if_its_lock_has_run_out_while_the_cluster_was_out_of_reach(l
         until(lambda: time.monotonic() > end)
 
 
+def test_a_renewal_that_fails_in_an_outage_is_retried_before_the_next_one_is_due(login: Login) -> None:
+    times: list[float] = []
+
+    def renew(*_arguments: object) -> None:
+        times.append(time.monotonic())
+        raise PSPError("cut", code="unreachable")
+
+    with patch.object(SessionApi, "renew", renew), PSP().lock(login.name, ttl_seconds=6):
+        until(lambda: len(times) > 1)
+    assert times[1] - times[0] < 1.9
+
+
 @awaited
 async def test_a_page_refreshes_inside_a_lock_of_the_work_which_ends_after_the_refresh(login: Login) -> None:
     async with login.use(lock={"wait_seconds": 1}) as page:

@@ -16,6 +16,8 @@ import type { HeldLock, LockOptions } from './types.js';
 /** The wait of one call. It is below the time after which the transport takes a node for hanging. */
 const CALL_WAIT_SECONDS = 10;
 const RENEWALS_PER_TTL = 3;
+/** The pause after a failed renewal. After an outage, little of the lock's time may be left. */
+const RENEWAL_RETRY_MS = 1000;
 /** The part of a lock's time that its holder can count on: the server's time began before the answer came. */
 const TRUSTED_SHARE = 0.8;
 
@@ -184,12 +186,17 @@ export class Lock {
 
   async #renew(token: string, lost: AbortController, released: AbortSignal): Promise<void> {
     const { ttlSeconds } = this.#settings;
+    const intervalMs = (ttlSeconds * 1000) / RENEWALS_PER_TTL;
+    let pauseMs = intervalMs;
     while (!released.aborted && !lost.signal.aborted) {
       try {
-        await sleep((ttlSeconds * 1000) / RENEWALS_PER_TTL, undefined, { signal: released, ref: false });
+        await sleep(pauseMs, undefined, { signal: released, ref: false });
         await this.#api.renew(token, ttlSeconds);
         this.#confirmedAt = performance.now();
+        pauseMs = intervalMs;
       } catch (error) {
+        const isOutage = error instanceof PSPError && (error.status === undefined || error.status >= 500);
+        pauseMs = isOutage ? Math.min(intervalMs, RENEWAL_RETRY_MS) : intervalMs;
         // After any other error, the next renewal may still be in time.
         if (hasCode(error, 'lock_lost') && !released.aborted) lost.abort(error);
       }

@@ -23,6 +23,8 @@ WAIT = 600
 _CALL_WAIT = 10
 """The wait of one call. It is below the time after which the transport takes a node for hanging."""
 _RENEWALS_PER_TTL = 3
+_RENEWAL_RETRY = 1
+"""The pause after a failed renewal. After an outage, little of the lock's time may be left."""
 _TRUSTED_SHARE = 0.8
 """The part of a lock's time that its holder can count on: the server's time began before the answer came."""
 HandOver = Callable[[str | None, Callable[[], Awaitable[State]]], Awaitable[State]]
@@ -173,11 +175,15 @@ class Lock:
             await self._api.runtime.sleep(min(start + 1, end) - time.monotonic())
 
     def _renew(self, held: HeldLock, released: threading.Event) -> None:
-        while not held.lost.is_set() and not released.wait(self._ttl / _RENEWALS_PER_TTL):
+        pause = interval = self._ttl / _RENEWALS_PER_TTL
+        while not held.lost.is_set() and not released.wait(pause):
             try:
                 self._api.renew(held.token, self._ttl)
                 self._confirmed_at = time.monotonic()
+                pause = interval
             except PSPError as error:
+                is_outage = error.status is None or error.status >= 500
+                pause = min(interval, _RENEWAL_RETRY) if is_outage else interval
                 # After any other error, the next renewal may still be in time.
                 if error.code == "lock_lost" and not released.is_set():
                     held.lost.set()
