@@ -334,11 +334,23 @@ impl AdminApi for HostAdmin {
                 .iter()
                 .find(|frame| matches!(frame, Frame::Session(..)))
         {
+            let forced = if frames.contains(&Frame::Force) {
+                ", forced"
+            } else {
+                ""
+            };
             self.write_audit_record(
                 "backup.replace",
-                &format!("sessions of tenant {}, among them {first}", tenant.0),
+                &format!(
+                    "sessions of tenant {}, among them {first}{forced}",
+                    tenant.0
+                ),
             )
             .await;
+        }
+        if let [Frame::ResolveLoss(id)] = frames.as_slice() {
+            self.write_audit_record("backup.resolve", &format!("loss {id}"))
+                .await;
         }
         self.service.restore(frames).await
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::backup::Comparison;
+use model::meta::DataLoss;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -21,6 +22,9 @@ pub struct BackupSummary {
     pub bytes: u64,
     /// Whether it has all shards and sessions, and each of its objects has its size. Only a verification reads them.
     pub whole: bool,
+    /// The losses of data that no restore had repaired when it began. Absent if there were none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<DataLoss>,
 }
 
 /// How one step of the scheduled backups has ended. Times are in seconds since 1970.

@@ -54,6 +54,7 @@ pub async fn summaries(place: &BackupStore) -> Result<Vec<BackupSummary>, Proble
                     .objects()
                     .all(|object| sizes.get(&object.name) == Some(&object.bytes));
             summary.cluster = set.cluster;
+            summary.losses = set.losses;
         }
         all.push(summary);
     }

@@ -160,6 +160,7 @@ async fn store(
         records,
         missing,
         partial: format >= set::FORMAT_SINCE_15 && source.missing().is_some(),
+        losses: source.cluster.data_losses.clone(),
         draft: Draft::of(source.cluster.format),
     };
     set.proof = proof::make(servers, &set.hash()?).await?;

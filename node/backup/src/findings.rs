@@ -16,7 +16,7 @@ use super::tenants::Tenants;
 /// Most sessions in [`Findings::sessions`].
 const MAX_NAMED: usize = 10_000;
 /// Most sessions that are printed to standard error.
-const MAX_PRINTED: usize = 20;
+pub(crate) const MAX_PRINTED: usize = 20;
 
 /// Why a session or a name key cannot be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

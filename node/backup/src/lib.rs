@@ -41,6 +41,7 @@ mod frames;
 mod keys;
 mod ledgers;
 mod lists;
+pub mod losses;
 mod moved_sessions;
 mod owner;
 mod packs;

@@ -16,6 +16,7 @@ use serde::Serialize;
 use super::catalog::{self, FAILED, FOLDERS};
 use super::keys::{self, KeyChanges, KeyFile};
 use super::lists::salvage_list;
+use super::losses;
 use super::packs::checksums_name;
 use super::set::{self, BackupSet, FORMAT_SINCE_15, time_of, writer_of};
 use super::store::BackupStore;
@@ -55,7 +56,7 @@ fn chosen<'a>(sets: &[&'a BackupSummary], keep: Keep) -> Vec<&'a str> {
 }
 
 /// Applies the rule to all backups, and again to each cluster's whole ones with sessions. So neither bad backups nor
-/// those of a new, empty cluster push out the good ones.
+/// those of a new, empty cluster push out the good ones. The last one before a loss of data stays, too.
 fn decide(all: &[BackupSummary], keep: Keep) -> Pruned {
     let mut kinds: BTreeMap<Option<&str>, Vec<&BackupSummary>> = BTreeMap::new();
     for set in all.iter().rev().filter(|set| time_of(&set.set).is_some()) {
@@ -64,7 +65,8 @@ fn decide(all: &[BackupSummary], keep: Keep) -> Pruned {
             kinds.entry(Some(&set.cluster)).or_default().push(set);
         }
     }
-    let wanted: BTreeSet<_> = kinds.values().flat_map(|sets| chosen(sets, keep)).collect();
+    let mut wanted: BTreeSet<_> = kinds.values().flat_map(|sets| chosen(sets, keep)).collect();
+    wanted.extend(losses::protected(all).into_keys());
     let (kept, removed) = all
         .iter()
         .map(|set| set.set.clone())

@@ -7,6 +7,7 @@ use api::admin::Proof;
 use jiff::Timestamp;
 use model::format::Format;
 use model::id::{RegionId, ShardId};
+use model::meta::DataLoss;
 use serde::{Deserialize, Serialize};
 
 use super::lists::{SessionList, decode_entry};
@@ -57,6 +58,9 @@ pub struct BackupSet {
     /// Whether it lacks shards that did not answer. Backups of clusters before format 15 do not say so.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
+    /// The cluster's unresolved losses of data when it began. Since format 16.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<DataLoss>,
     /// Set if the cluster wrote a format that was not released.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub draft: Option<Draft>,

@@ -206,6 +206,8 @@ impl<'a> ShardReader<'a> {
                 | Frame::RestoreWebhooks(..)
                 | Frame::RemovedRegion(_)
                 | Frame::Overwrite
+                | Frame::Force
+                | Frame::ResolveLoss(_)
                 | Frame::Slots(_)
                 | Frame::ChunkHash(..)
                 | Frame::Ledger(..)

@@ -83,6 +83,7 @@ pub(super) fn edge_may_propose(edge: NodeId, command: &MetaCommand) -> bool {
         | MetaCommand::ConfirmCopies(_)
         | MetaCommand::AddOutages(..)
         | MetaCommand::Records(_)
+        | MetaCommand::DataLoss(_)
         | MetaCommand::SetBackupSchedule(_)
         | MetaCommand::Split(..)
         | MetaCommand::Phase(_) => false,

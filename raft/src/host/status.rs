@@ -84,6 +84,7 @@ impl StatusReporter {
         let mut status = ClusterStatus {
             regions: map.regions.iter().map(region).collect(),
             cluster: hex::encode(map.cluster),
+            data_losses: map.data_losses.0.clone(),
             may_admit: self.credentials.authority().is_some(),
             node: self.node.me.0,
             region: self.node.region.get(),

@@ -73,6 +73,10 @@ pub enum Frame {
     /// The slots whose sessions the export has. It is the first frame of a shard that was split or comes from a split;
     /// any other has the slots with which it was founded. No backup stores it. Since format 15.
     Slots(SlotRange),
+    /// For a restore, beside [`Frame::Overwrite`]: sessions are replaced even if a refresh has spent their tokens.
+    Force,
+    /// For a restore: the [`DataLoss`](crate::meta::DataLoss) with this id is repaired or accepted. Since format 16.
+    ResolveLoss(u64),
 }
 
 /// How a cluster's session differs from the one in a backup.
@@ -117,6 +121,9 @@ pub struct Comparison {
     pub name_holder: Option<String>,
     /// Whether that is another session, which was written later.
     pub has_newer_namesake: bool,
+    /// For a restore that overwrites: whether a refresh may have spent a token in the backup. Absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_spent_token: bool,
 }
 
 /// A session or name key of a backup that a node cannot open.
@@ -176,6 +183,8 @@ impl Frame {
             | Self::ApiKey(..)
             | Self::End(_)
             | Self::Overwrite
+            | Self::Force
+            | Self::ResolveLoss(_)
             | Self::Slots(_)
             | Self::RemovedRegion(_)
             | Self::NameKey(..)

@@ -52,6 +52,8 @@ pub struct Part {
     pub sessions: BTreeSet<String>,
     /// Also over sessions that were written or deleted since.
     pub overwrites: bool,
+    /// Even if a refresh may have spent a token in the backup.
+    pub forces: bool,
 }
 
 /// What a restore is for.

@@ -9,7 +9,7 @@ use model::id::{SessionKey, TenantId};
 use serde::Serialize;
 
 use super::Part;
-use crate::findings::Findings;
+use crate::findings::{Findings, MAX_PRINTED};
 use crate::lists::SessionList;
 use crate::set::BackupSet;
 use crate::tenants::Tenants;
@@ -37,6 +37,9 @@ pub struct Change {
     /// Another session that keeps the name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name_stays_with: Option<String>,
+    /// Whether a refresh may have spent a token in the backup.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_spent_token: bool,
 }
 
 /// The result of a restore.
@@ -66,6 +69,8 @@ pub struct Restored {
     pub same: u64,
     /// The number of sessions that stay as they were written since.
     pub changed: u64,
+    /// The number of sessions that stay as they are, because a refresh may have spent a token in the backup.
+    pub spent: u64,
     /// The number of sessions that come back without their name, because a newer one has it.
     pub names_left_out: u64,
     /// The sessions that stay deleted.
@@ -106,6 +111,7 @@ impl Restored {
 
     /// Counts a session of the backup.
     pub(super) fn add(&mut self, key: SessionKey, compared: Comparison) {
+        let restored = self.part.restores(&compared);
         let (
             id,
             Comparison {
@@ -113,17 +119,18 @@ impl Restored {
                 found,
                 name_holder,
                 has_newer_namesake,
+                has_spent_token,
             },
         ) = (key.session.to_string(), compared);
         self.unseen.remove(&id);
         self.unseen
             .remove(&format!("@{}", name.as_deref().unwrap_or_default()));
-        let restored = self.part.restores(found);
         match found {
             Difference::Same if name.is_none() || name_holder.as_ref() == Some(&id) => {
                 self.same += 1;
                 return;
             }
+            _ if !restored && has_spent_token => self.spent += 1,
             Difference::Changed if !restored => self.changed += 1,
             Difference::Deleted if !restored => drop(self.deleted.insert(key)),
             Difference::Erased => self.findings.erased.push(key),
@@ -142,8 +149,29 @@ impl Restored {
                 restored,
                 takes_name_from,
                 name_stays_with,
+                has_spent_token,
             });
         }
+    }
+
+    /// Fails if sessions were left out because of spent tokens. Warns of those that were forced.
+    fn check_tokens(&self) -> Result<(), Problem> {
+        let spent = self.changes.iter().filter(|change| change.has_spent_token);
+        for change in spent.take(MAX_PRINTED) {
+            console::note(&format!(
+                "session {}: a refresh may have spent its token in the backup",
+                change.id,
+            ));
+        }
+        if self.spent == 0 {
+            return Ok(());
+        }
+        let text = format!(
+            "{} sessions are left as they are, because they were refreshed after the backup",
+            self.spent
+        );
+        let hint = "a site can end a login when it sees a spent token: roll back or undelete instead, or add --force";
+        Err(Problem::new(Exit::Refused, text).hint(hint))
     }
 
     /// Fails unless each chosen session has the backup's content and name.
@@ -263,6 +291,7 @@ impl Restored {
         }
         intact
             .and(taken)
+            .and_then(|()| self.check_tokens())
             .and_then(|()| self.check_chosen())
             .and_then(|()| self.check_records())
     }

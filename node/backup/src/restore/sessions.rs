@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::backups::Compared;
 use client::Http;
-use environment::exit::Problem;
+use environment::exit::{Exit, Problem};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use model::backup::{Comparison, Difference, Frame};
@@ -24,8 +24,25 @@ use crate::store::BackupStore;
 const MAX_CONCURRENT_BATCHES: usize = 4;
 
 impl Part {
-    pub(super) fn restores(&self, found: Difference) -> bool {
-        found == Difference::Missing || found.is_replaced(self.overwrites)
+    pub(super) fn restores(&self, compared: &Comparison) -> bool {
+        let found = compared.found;
+        (found == Difference::Missing || found.is_replaced(self.overwrites))
+            && !self.refuses(compared)
+    }
+
+    /// Whether a session stays as it is, because its token in the backup may be spent.
+    const fn refuses(&self, compared: &Comparison) -> bool {
+        compared.has_spent_token && !self.forces
+    }
+
+    /// Tells the cluster what a batch may replace.
+    fn write_mode(&self, batch: &mut Vec<u8>) {
+        if self.overwrites {
+            Frame::Overwrite.write(batch);
+        }
+        if self.forces {
+            Frame::Force.write(batch);
+        }
     }
 
     fn has(&self, key: SessionKey, name: Option<&str>) -> bool {
@@ -53,6 +70,28 @@ struct Sent {
     uncompared: Vec<SessionKey>,
     /// The sessions that wait for [`Pass::Rivals`].
     rivals: Vec<SessionKey>,
+}
+
+impl Sent {
+    /// Corrects the result of a refused batch by a later comparison. Returns whether spent tokens explain all that is not restored.
+    fn note_refused(&mut self, later: &BTreeMap<SessionKey, Comparison>, part: &Part) -> bool {
+        let expected = self.restored;
+        for (key, compared) in self
+            .compared
+            .iter_mut()
+            .filter(|(_, compared)| part.restores(compared))
+        {
+            match later.get(key) {
+                Some(later) if later.found == Difference::Same => {}
+                Some(later) if part.refuses(later) => {
+                    compared.clone_from(later);
+                    self.restored -= 1;
+                }
+                _ => return false,
+            }
+        }
+        self.restored < expected
+    }
 }
 
 /// Restores the newest version of each wanted session, except erased and damaged ones.
@@ -137,7 +176,7 @@ async fn restore_batch(
     let unusable = check::or_unchecked(check::sessions(servers, number, &sessions).await)?;
     sessions.retain(|session| !unusable.contains_key(&session.key));
     let (part, is_dry) = (&wanted.part, wanted.purpose == Purpose::DryRun);
-    let mut comparisons = compare(servers, number, &sessions).await;
+    let mut comparisons = compare(servers, number, &sessions, part).await;
     if part.sessions.is_empty() && !part.overwrites && !is_dry {
         comparisons = check::or_unchecked(comparisons);
     }
@@ -149,7 +188,7 @@ async fn restore_batch(
             ..Sent::default()
         },
     );
-    for mut session in sessions {
+    for session in &mut sessions {
         match comparisons.next() {
             None => sent.uncompared.push(session.key),
             Some(compared) if part.has(session.key, compared.name.as_deref()) => {
@@ -162,8 +201,12 @@ async fn restore_batch(
                     sent.rivals.push(session.key);
                     continue;
                 }
+                if part.refuses(&compared) {
+                    sent.compared.push((session.key, compared));
+                    continue;
+                }
                 // Any other session is still sent: a restore that broke off may not have bound its name.
-                if part.restores(compared.found) {
+                if part.restores(&compared) {
                     sent.restored += 1;
                 } else {
                     session.chunks.clear();
@@ -173,16 +216,24 @@ async fn restore_batch(
             Some(_) => continue,
         }
         if !is_dry {
-            batch = send_large(servers, session.chunks, batch).await?;
+            batch = send_large(servers, std::mem::take(&mut session.chunks), batch).await?;
             session.frame.write(&mut batch);
         }
     }
     if !batch.is_empty() {
-        if part.overwrites {
-            Frame::Overwrite.write(&mut batch);
+        part.write_mode(&mut batch);
+        match send(servers, number, batch).await {
+            // Only now has the cluster seen the content of large sessions, and a refresh may have come in between.
+            Err(problem) if problem.exit() == Exit::Refused && part.overwrites => {
+                let again = compare(servers, number, &sessions, part).await?;
+                let keys = sessions.iter().map(|session| session.key);
+                if !sent.note_refused(&keys.zip(again).collect(), part) {
+                    return Err(problem);
+                }
+            }
+            // The answer to a repeated request counts only what the first one has left.
+            answer => sent.restored = sent.restored.max(answer?),
         }
-        // The answer to a repeated request counts only what the first one has left.
-        sent.restored = sent.restored.max(send(servers, number, batch).await?);
     }
     Ok(sent)
 }
@@ -191,11 +242,13 @@ async fn compare(
     servers: &Http,
     number: usize,
     sessions: &[StoredSession],
+    part: &Part,
 ) -> Result<Vec<Comparison>, Problem> {
     let mut frames = Vec::new();
     for session in sessions {
         session.frame.write(&mut frames);
     }
+    part.write_mode(&mut frames);
     let compared: Compared = post(servers, number, "/admin/v1/backups/compare", frames).await?;
     Ok(compared.sessions)
 }

@@ -36,6 +36,9 @@ pub(crate) enum BackupCommand {
         /// needs this once before it destroys keys there.
         #[arg(long)]
         adopt: bool,
+        /// Do without what was lost with a region or in a recovery. The last backup before that can then be pruned.
+        #[arg(long)]
+        accept_loss: bool,
         /// The output format.
         #[arg(short, long, value_enum, default_value_t = Output::Table)]
         output: Output,
@@ -110,6 +113,9 @@ pub(crate) struct RestoreArgs {
     /// Also restore over the tenant's sessions that were written or deleted since, and take their names back.
     #[arg(long, requires = "tenant")]
     pub(super) replace: bool,
+    /// Replace a session even if a refresh may have spent its token in the backup. A site can then end the login.
+    #[arg(long, requires = "replace")]
+    pub(super) force: bool,
     /// Change nothing, and list the sessions that differ.
     #[arg(long)]
     pub(super) dry_run: bool,

@@ -16,7 +16,7 @@ use ::backup::create::ForeignPlace;
 use ::backup::findings::Findings;
 use ::backup::set::BackupSet;
 use ::backup::store::BackupStore;
-use ::backup::{catalog, create, prune, verify};
+use ::backup::{catalog, create, losses, prune, verify};
 use args::{BackupCommand, PruneArgs};
 use client::{Http, storage_nodes};
 use environment::config::Keep;
@@ -44,9 +44,13 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
             full,
             partial,
             adopt,
+            accept_loss,
             output,
         } => {
             let place = BackupStore::create_with_parents(&to)?;
+            if accept_loss {
+                losses::accept(servers()).await?;
+            }
             let wanted = create::CreateOptions {
                 full,
                 partial,
@@ -77,10 +81,7 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
             output,
         } => {
             let place = BackupStore::open(&from)?;
-            if set.is_none() {
-                warn_of_doubt(&place).await;
-            }
-            let set = BackupSet::load(&place, set.as_deref()).await?;
+            let set = named_or_last(&place, set.as_deref()).await?;
             let cluster = if offline {
                 Err("--offline was given".to_owned())
             } else {
@@ -93,6 +94,13 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
     }
 }
 
+async fn named_or_last(place: &BackupStore, name: Option<&str>) -> Result<BackupSet, Problem> {
+    if name.is_none() {
+        warn_of_doubt(place).await;
+    }
+    BackupSet::load(place, name).await
+}
+
 async fn warn_of_doubt(place: &BackupStore) {
     if let Ok(Some(doubt)) = catalog::doubt(place).await {
         console::note(&doubt.why);
@@ -101,6 +109,11 @@ async fn warn_of_doubt(place: &BackupStore) {
 
 async fn list(place: &BackupStore, output: Option<Output>) -> Result<(), Problem> {
     let all = catalog::summaries(place).await?;
+    for (name, cause) in losses::protected(&all) {
+        console::note(&format!(
+            "backup {name} is kept, because it is the last from before {cause}"
+        ));
+    }
     let names: Vec<_> = all.iter().map(|backup| backup.set.as_str()).collect();
     match output {
         Some(Output::Json) => print(&json!({"sets": names, "backups": all}).to_string()),

@@ -1,10 +1,10 @@
 //! `pspd backup restore`: chooses the backup, and prints what has changed or would change.
 
-use ::backup::catalog;
 use ::backup::restore::{Change, Part, Purpose, RestoreOptions, Restored, restore};
 use ::backup::set::BackupSet;
 use ::backup::store::BackupStore;
 use ::backup::webhooks::WebhookMode;
+use ::backup::{catalog, losses};
 use client::Http;
 use environment::console;
 use environment::exit::{Exit, Problem};
@@ -39,6 +39,10 @@ pub(super) async fn run(
     output: Option<Output>,
 ) -> Result<(), Problem> {
     let place = BackupStore::open(&args.from)?;
+    if args.set.is_none() {
+        losses::check_last(servers, &place).await?;
+    }
+    let restores_all = args.tenant.is_none() && !args.dry_run;
     let set = choose(&place, args.set).await?;
     let lists_changes = args.dry_run || args.replace || !args.session.is_empty();
     let wanted = RestoreOptions {
@@ -53,6 +57,7 @@ pub(super) async fn run(
             tenant: args.tenant,
             sessions: args.session.into_iter().collect(),
             overwrites: args.replace,
+            forces: args.force,
         },
         purpose: if args.dry_run {
             Purpose::DryRun
@@ -76,7 +81,11 @@ pub(super) async fn run(
         }
         output::compact(&shape, output)?;
     }
-    restored.check_complete()
+    restored.check_complete()?;
+    if restores_all {
+        losses::resolve_restored(servers, &place, &set.name).await?;
+    }
+    Ok(())
 }
 
 pub(super) fn summary(set: &BackupSet, restored: &Restored) -> Value {
@@ -85,6 +94,7 @@ pub(super) fn summary(set: &BackupSet, restored: &Restored) -> Value {
         "restored": restored.sessions,
         "same": restored.same,
         "changed": restored.changed,
+        "spent": restored.spent,
         "newTenants": restored.new_tenants,
         "leftOut": restored.left_out(),
         "ledgersLeftOut": restored.ledgers_left_out,
@@ -103,6 +113,11 @@ fn print_plan(set: &BackupSet, plan: &Restored) -> Result<(), Problem> {
     let mut table = Table::new(["TENANT", "SESSION", "NAME", "IN THE CLUSTER", "WOULD BE"]);
     for change in &plan.changes {
         let outcome = match change {
+            Change {
+                restored: false,
+                has_spent_token: true,
+                ..
+            } => "left as it is: refreshed since".to_owned(),
             Change {
                 restored: false, ..
             } => "left as it is".to_owned(),

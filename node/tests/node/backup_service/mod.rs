@@ -4,7 +4,9 @@
 mod bucket;
 mod damage;
 mod mistakes;
+mod outage_losses;
 mod parts;
+mod refreshes;
 mod schedule;
 mod year;
 

@@ -60,6 +60,7 @@ impl Hooks {
         };
         ClusterStatus {
             may_admit: true,
+            data_losses: Vec::new(),
             // Two clusters that run at the same time need different names.
             cluster: admin.clone(),
             placement: Vec::new(),

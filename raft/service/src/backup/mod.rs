@@ -1,10 +1,11 @@
 //! Restores backups. `sessions.rs` has the part for sessions, `export.rs` the other direction, `ledgers.rs` both for ledgers
-//! and audit logs, `check.rs` a trial, and `schedule.rs` the state of scheduled backups.
+//! and audit logs, `check.rs` a trial, `guard.rs` the check for spent tokens, and `schedule.rs` the state of scheduled backups.
 //!
 //! Content is restored as it was sealed. Keys arrive wrapped by the master key (`wrap.rs`).
 
 mod check;
 mod export;
+pub(crate) mod guard;
 mod ledgers;
 mod schedule;
 pub(crate) mod sessions;
@@ -21,7 +22,7 @@ use model::backup::Frame;
 use model::codec::Blob;
 use model::format::Format;
 use model::id::{SessionKey, TenantId};
-use model::meta::{MetaCommand, MetaOutcome, PhaseCommand, TenantCommand};
+use model::meta::{DataLossCommand, MetaCommand, MetaOutcome, PhaseCommand, TenantCommand};
 use model::shard::{Command, KeyCommand, Outcome, Rejection, TenantKeyStep};
 use model::tenant::{ApiKey, KeyHash};
 use tokio::time::Instant;
@@ -125,7 +126,13 @@ impl Backups {
                 }
                 Frame::Overwrite => {
                     self.node.needs_format(Format::BACKUP_SERVICE)?;
-                    batch.overwrites = true;
+                    batch.mode.overwrites = true;
+                }
+                Frame::Force => batch.mode.forces = true,
+                Frame::ResolveLoss(id) => {
+                    self.node.needs_format(Format::RECORDED_LOSSES)?;
+                    let resolve = MetaCommand::DataLoss(DataLossCommand::Resolve(id));
+                    self.node.meta()?.change(resolve).await?;
                 }
                 Frame::RemovedRegion(region) => {
                     self.node.needs_format(Format::RECORD_GROUPS)?;

@@ -9,7 +9,7 @@ use bincode::{Decode, Encode};
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use interface::{Failure, Refused};
-use model::backup::{Comparison, Frame};
+use model::backup::{Comparison, Difference, Frame};
 use model::codec::Blob;
 use model::format::Format;
 use model::id::{ChunkId, GroupId, RegionId, SessionKey, Slot, TenantId};
@@ -18,8 +18,10 @@ use model::shard::records::RecordStep;
 use model::shard::{
     Command, Holding, Outcome, Rejection, Replacement, ReplicationStep, SessionTransfer, TenantKeys,
 };
+use model::tagged::Added;
 use model::time::UnixMillis;
 
+use super::guard::{CheckedRestore, RestoreGuardQuery};
 use super::{Backups, STEP_TIMEOUT};
 use crate::Service;
 use crate::encryption::content::open_summary;
@@ -33,13 +35,24 @@ use crate::routing::router::query::{GroupQuery, Queried};
 const CONCURRENT_COMMANDS: usize = 256;
 /// Most pointers that lead to a session's region.
 const MAX_HOPS: usize = 8;
+/// How often a session is checked again because it was written between its check and its restore.
+const MAX_ATTEMPTS: usize = 8;
 
 /// The sessions of one request.
 #[derive(Default)]
 pub(super) struct Batch {
     pub(super) chunks: Vec<(SessionKey, ChunkId, Blob)>,
     pub(super) sessions: Vec<(SessionKey, Box<SessionTransfer>)>,
+    pub(super) mode: Mode,
+}
+
+/// What a restore may replace.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Mode {
+    /// Later writes and deletions.
     pub(super) overwrites: bool,
+    /// Even those after a refresh.
+    pub(super) forces: bool,
 }
 
 /// The caller sends the batch again.
@@ -48,7 +61,8 @@ fn undecided(_: Failure) -> TryError {
 }
 
 impl Service {
-    /// Compares each [`Frame::Session`] with the cluster, in order. It changes nothing.
+    /// Compares each [`Frame::Session`] with the cluster, in order. It changes nothing. With a [`Frame::Overwrite`],
+    /// it also looks for spent tokens.
     ///
     /// # Errors
     /// [`Refused::Invalid`] on an edge and before format 15. Others if a session's region does not answer.
@@ -76,12 +90,14 @@ impl Backups {
             .into());
         }
         self.node.meta()?.barrier(STEP_TIMEOUT).await?;
-        let mut each = Vec::new();
+        let (mut each, overwrites) = (Vec::new(), frames.contains(&Frame::Overwrite));
         for frame in frames {
             if let Frame::Session(tenant, session, backup) = frame {
-                each.push(Box::pin(
-                    self.compare_session(SessionKey { tenant, session }, backup),
-                ));
+                each.push(Box::pin(self.compare_session(
+                    SessionKey { tenant, session },
+                    backup,
+                    overwrites,
+                )));
             }
         }
         stream::iter(each)
@@ -94,15 +110,22 @@ impl Backups {
         &self,
         key: SessionKey,
         backup: Box<SessionTransfer>,
+        overwrites: bool,
     ) -> Result<Comparison, TryError> {
         let (name, is_known) = (
             self.name_in(key, &backup)?,
             self.node.tenant(key.tenant)?.is_some(),
         );
-        let holding = if is_known {
-            self.find(key).await?.1
+        let (home, holding) = if is_known {
+            self.find(key).await?
         } else {
-            Holding::Missing
+            (key.session.birth_region(), Holding::Missing)
+        };
+        let found = holding.compare(key, &backup);
+        let checked = if overwrites {
+            self.check_tokens(key, home, &backup, found).await?
+        } else {
+            None
         };
         let holder = match &name {
             Some(name) if is_known && holding != Holding::Erased => {
@@ -112,7 +135,8 @@ impl Backups {
         };
         Ok(Comparison {
             name: name.map(|name| name.as_str().to_owned()),
-            found: holding.compare(key, &backup),
+            found,
+            has_spent_token: checked.is_some_and(|checked| checked.has_spent_token),
             name_holder: holder.map(|(holder, _)| holder.session.to_string()),
             has_newer_namesake: holder
                 .is_some_and(|(holder, updated)| holder != key && updated >= backup.live.updated),
@@ -126,12 +150,9 @@ impl Backups {
             .await?;
         for (key, backup) in batch.sessions {
             let name = self.name_in(key, &backup)?;
-            sessions.push(Box::pin(self.restore_session(
-                key,
-                backup,
-                name,
-                batch.overwrites,
-            )));
+            sessions.push(Box::pin(
+                self.restore_session(key, backup, name, batch.mode),
+            ));
         }
         // A body comes after the chunks that it refers to.
         stream::iter(batch.chunks)
@@ -140,11 +161,16 @@ impl Backups {
                 Box::pin(self.restore_chunk(key, chunk, data))
             })
             .await?;
-        let changed: Vec<u64> = stream::iter(sessions)
-            .buffer_unordered(CONCURRENT_COMMANDS)
-            .try_collect()
-            .await?;
-        Ok(changed.iter().sum())
+        // A refused session does not keep the others from being restored, and hides no failure of theirs.
+        let (mut changed, mut refusal) = (0, None);
+        let mut results = stream::iter(sessions).buffer_unordered(CONCURRENT_COMMANDS);
+        while let Some(result) = results.try_next().await? {
+            match result {
+                Ok(count) => changed += count,
+                Err(spent) => refusal = Some(spent),
+            }
+        }
+        refusal.map_or(Ok(changed), |refusal| Err(refusal.into()))
     }
 
     /// Stores a chunk in its session's shard. A shard also takes one after it has given the session's slot away, and the
@@ -176,54 +202,78 @@ impl Backups {
         Err(TryError::NotReady(NotReadyReason::Moving))
     }
 
+    /// Checks a restore over a later write or a deletion. `None` if there is nothing to check.
+    async fn check_tokens(
+        &self,
+        key: SessionKey,
+        home: RegionId,
+        backup: &SessionTransfer,
+        found: Difference,
+    ) -> Result<Option<CheckedRestore>, TryError> {
+        if !matches!(found, Difference::Changed | Difference::Deleted)
+            || !self.node.writes_format(Format::RECORDED_LOSSES)?
+        {
+            return Ok(None);
+        }
+        let (group, query) = (self.group(key, home)?, RestoreGuardQuery::new(key, backup));
+        Box::pin(self.router.query(group, query, deadline_in(STEP_TIMEOUT))).await
+    }
+
+    /// The inner error refuses a spent token.
     async fn restore_session(
         &self,
         key: SessionKey,
         mut backup: Box<SessionTransfer>,
         name: Option<SessionName>,
-        overwrites: bool,
-    ) -> Result<u64, TryError> {
-        let ((home, holding), updated) = (self.find(key).await?, backup.live.updated);
+        mode: Mode,
+    ) -> Result<Result<u64, Refused>, TryError> {
+        let updated = (!mode.overwrites).then_some(backup.live.updated);
         backup.prepare_restore(self.node.clock.now());
-        if let Holding::Elsewhere(gone) = holding {
-            self.propose(
+        let mut attempts = 0..MAX_ATTEMPTS;
+        let changed = loop {
+            attempts.next().ok_or(TryError::Unknown)?;
+            let (home, holding) = self.find(key).await?;
+            if let Holding::Elsewhere(gone) = holding {
+                let step = RecordStep::DropPointer(key, vec![gone]);
+                self.propose(key, home, Command::Records(Box::new(step)))
+                    .await?;
+            }
+            let found = match holding.compare(key, &backup) {
+                Difference::Erased => return Ok(Ok(0)),
+                Difference::Missing => {
+                    let restore = Command::Restore(key.tenant, key.session, home, backup);
+                    break self.propose(key, home, restore).await?;
+                }
+                found if found.is_replaced(mode.overwrites) => found,
+                _ => break 0,
+            };
+            let mut step = Box::new(Replacement {
                 key,
                 home,
-                Command::Records(Box::new(RecordStep::DropPointer(key, vec![gone]))),
-            )
-            .await?;
-        }
-        let changed = match holding {
-            Holding::Erased => return Ok(0),
-            Holding::Missing | Holding::Elsewhere(_) => {
-                self.propose(
-                    key,
-                    home,
-                    Command::Restore(key.tenant, key.session, home, backup),
-                )
-                .await?
+                backup: (*backup).clone(),
+                checked: Added(None),
+                overwrites: mode.overwrites,
+                policy: self.names.policy_of(key.tenant)?,
+            });
+            if let Some(checked) = self.check_tokens(key, home, &backup, found).await? {
+                if checked.has_spent_token && !mode.forces {
+                    return Ok(Err(Refused::Invalid(format!(
+                        "a refresh may have spent the backup's token of session {}: --force restores it anyway",
+                        key.session
+                    ))));
+                }
+                (step.checked.0, step.backup.live.sharing.0) =
+                    (Some(checked.replaced), checked.sharing);
             }
-            _ if holding.compare(key, &backup).is_replaced(overwrites) => {
-                let step = Replacement {
-                    key,
-                    home,
-                    backup: *backup,
-                    overwrites,
-                    policy: self.names.policy_of(key.tenant)?,
-                };
-                self.propose(
-                    key,
-                    home,
-                    Command::Replicate(ReplicationStep::Replace(Box::new(step))),
-                )
-                .await?
+            let replace = Command::Replicate(ReplicationStep::Replace(step));
+            if self.propose(key, home, replace).await? > 0 {
+                break 1;
             }
-            _ => 0,
         };
         if let Some(name) = name {
-            Box::pin(self.restore_name(key, &name, (!overwrites).then_some(updated))).await?;
+            Box::pin(self.restore_name(key, &name, updated)).await?;
         }
-        Ok(changed)
+        Ok(Ok(changed))
     }
 
     /// Binds a restored session's name: a backup has no bindings. Another session keeps it if it was written after `updated`.

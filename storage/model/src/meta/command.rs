@@ -131,6 +131,8 @@ pub enum MetaCommand {
     SetBackupSchedule(super::ScheduleState),
     /// Advances the splits of a region's shards. Since [`Format::SPLITS`].
     Split(RegionId, super::SplitCommand),
+    /// Records or resolves a loss of data. Since [`Format::RECORDED_LOSSES`].
+    DataLoss(super::DataLossCommand),
 }
 
 impl MetaCommand {
@@ -159,6 +161,7 @@ impl MetaCommand {
             Self::ConfirmCopies(_) | Self::AddOutages(..) | Self::Records(_) | Self::Phase(_) => {
                 Format::RECORD_GROUPS
             }
+            Self::DataLoss(_) => Format::RECORDED_LOSSES,
             Self::Split(..) => Format::SPLITS,
             Self::SetBackupSchedule(_) => Format::BACKUP_SERVICE,
         }

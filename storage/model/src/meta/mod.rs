@@ -8,6 +8,7 @@
 mod admission;
 mod backup_schedule;
 mod command;
+mod data_losses;
 mod drain;
 mod dry_run;
 pub mod history;
@@ -28,6 +29,7 @@ mod testing;
 pub use admission::INVALID_TOKEN;
 pub use backup_schedule::ScheduleState;
 pub use command::{MetaCommand, MetaOutcome};
+pub use data_losses::{DataLoss, DataLossCommand};
 pub use dry_run::refusal;
 pub use region_phases::{PhaseCommand, RegionPhase};
 pub use region_settings::{REPLICA_CHOICES, RegionSettings};
@@ -188,6 +190,8 @@ pub struct MetaState {
     pub uses_leases: bool,
     /// The state of each region that was ever lost or evacuated, or whose lease was ever renewed.
     pub region_states: BTreeMap<RegionId, RegionState>,
+    /// The losses of data that are not resolved, the oldest first. Since format 16.
+    pub data_losses: Added<Vec<DataLoss>>,
     /// The number of losses of all regions.
     pub losses: u32,
 }
@@ -305,6 +309,7 @@ impl MetaState {
             MetaCommand::ConfirmCopies(time) => self.confirm_copies(state, *time)?,
             MetaCommand::AddOutages(month, new) => outages::add(state, *month, new)?,
             MetaCommand::Phase(command) => self.change_phase(state, command)?,
+            MetaCommand::DataLoss(command) => Ok(self.change_data_losses(*command)),
             MetaCommand::SetBackupSchedule(next) => next.store(state)?,
             MetaCommand::Split(region, command) => self.change_splits(state, *region, *command)?,
             MetaCommand::CancelLeave { node } => self.cancel_leave(*node),

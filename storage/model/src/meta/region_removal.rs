@@ -337,6 +337,7 @@ impl MetaState {
                 .extract_if(.., |_, node| node.region == region)
                 .map(|(id, _)| id),
         );
+        self.record_loss_of_region(region, state.format());
         self.regions.remove(&region);
         let own = self.region_states.entry(region).or_default();
         own.last_outage.0 = own.lost.take().map(|lost| lost.since..self.log_time);

@@ -154,6 +154,7 @@ pub use record::{Body, Content, DeltaBase, Live, Record, RequestOutcome, Tombsto
 pub use redirects::pending_redirects;
 pub use remembered_requests::{RememberedRequest, RememberedRequests};
 pub use rename::Rename;
+pub use replication::ReplacedState;
 pub use replication::{
     Conflict, FailoverStep, FeedBatch, FeedPosition, FeedProgress, FeedUpdate, Holding, LostBranch,
     Replacement, ReplicationCounts, ReplicationStep, SessionReplica, TakeoverState, conflicts,

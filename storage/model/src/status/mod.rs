@@ -29,6 +29,9 @@ pub struct ClusterStatus {
     /// Whether the node has the authority's key, `ca.key`, with which it admits others.
     #[serde(default)]
     pub may_admit: bool,
+    /// The losses of data that no restore has repaired yet. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub data_losses: Vec<crate::meta::DataLoss>,
     /// All regions.
     #[serde(default)]
     pub regions: Vec<RegionStatus>,

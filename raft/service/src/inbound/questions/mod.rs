@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use model::placement::SlotRange;
 
+use crate::backup::guard::RestoreGuardQuery;
 use crate::backup::sessions::HoldingQuery;
 use crate::billing::ledgers::queries::{
     GrantedQuery, InvoiceQuery, KeySeatsQuery, MissedCallsQuery, MonthQuery, OutagesQuery,
@@ -80,6 +81,7 @@ impl Parts {
             UnbookedQuery: node,
             MonthQuery: node,
             HoldingQuery: node,
+            RestoreGuardQuery: node,
             RecordsQuery: node,
             DaysQuery: node,
             CallsQuery: node,

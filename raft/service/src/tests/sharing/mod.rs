@@ -3,6 +3,7 @@
 mod events;
 mod free_names;
 mod locks;
+mod restores;
 mod rollbacks;
 mod sites;
 mod waiters;

@@ -410,6 +410,7 @@ pub(super) fn resolve_conflict(
                 live: other,
                 body,
                 updated: now,
+                continues_table: false,
             };
             take_lost_content(state, key, live, lost, policy, now, events)?;
         }
@@ -422,6 +423,7 @@ pub(super) fn resolve_conflict(
                 live: other,
                 body,
                 updated: now,
+                continues_table: false,
             };
             restore_lost_content(state, key, &ended, home, lost, now, events)?;
         }

@@ -23,6 +23,16 @@ pub(super) struct LostContent<'a> {
     pub(super) body: &'a Body,
     /// What the session shows as the time of its last write.
     pub(super) updated: UnixMillis,
+    /// Whether the site table in `live` was made from the session's own, and so knows all its refreshes.
+    pub(super) continues_table: bool,
+}
+
+/// Keeps what only a table from another branch invalidates: the answers, and earlier versions as bases.
+fn continue_table(live: &mut Live, other: &Live) {
+    if let Some(sharing) = live.sharing.as_deref_mut() {
+        sharing.answers.clone_from(&other.sharing().answers);
+        sharing.chosen_epoch = other.sharing().chosen_epoch;
+    }
 }
 
 /// Gives a session the content of the lost branch, in a new epoch. Its own content is kept as an older version.
@@ -34,6 +44,7 @@ pub(super) fn take_lost_content(
         live: other,
         body,
         updated,
+        continues_table,
     }: LostContent<'_>,
     policy: Policy,
     now: UnixMillis,
@@ -54,6 +65,9 @@ pub(super) fn take_lost_content(
         .max(live.version.epoch);
     let epoch = epoch.saturating_add(1);
     live.take_table_of(other, epoch);
+    if continues_table {
+        continue_table(&mut live, other);
+    }
     live.set_note(other.note());
     live.take_base_of(other);
     versions::note_good_versions(state, key, &mut live)?;
@@ -89,6 +103,7 @@ pub(super) fn restore_lost_content(
         live: other,
         body,
         updated,
+        continues_table,
     }: LostContent<'_>,
     now: UnixMillis,
     events: &mut Vec<Event>,
@@ -102,6 +117,9 @@ pub(super) fn restore_lost_content(
     let epoch = named.max(ended.version.epoch).saturating_add(1);
     let mut live = other.clone();
     live.take_table_of(other, epoch);
+    if continues_table {
+        continue_table(&mut live, other);
+    }
     if let Some(activity) = kept.and_then(|kept| kept.sharing().activity.clone()) {
         live.sharing.get_or_insert_default().activity = Some(activity);
     }

@@ -41,7 +41,7 @@ pub use failover::{FailoverStep, LostBranch, TakeoverState};
 pub use feed::{FeedPosition, ReplicationCounts, feed_entries, feed_update, withheld_update};
 pub use feed_progress::{FeedProgress, followed_shards};
 pub use follow::{FeedBatch, FeedUpdate, SessionReplica};
-pub use replacement::{Holding, Replacement};
+pub use replacement::{Holding, ReplacedState, Replacement};
 
 pub(super) use conflict::{
     abandon_staged, conflicts_kept_until, has_conflicts, remove_conflicts, remove_key_if_unneeded,

@@ -1,15 +1,21 @@
 //! Restores a session from a backup over what a shard has of it, as if a lost version was chosen. Since format 15.
+//!
+//! Since format 16, a later write or a deletion is replaced only in the state that was checked for spent tokens.
 
 use bincode::{Decode, Encode};
 
 use super::lost_content::{LostContent, restore_lost_content, take_lost_content};
 use crate::backup::{Difference, sealed_hash};
+use crate::format::Format;
 use crate::id::{RegionId, SessionKey, Version};
+use crate::shard::session_events::outbox::record_restore;
 use crate::shard::transfer::RESTORED;
 use crate::shard::{
-    Event, Outcome, Record, Rejection, SessionTransfer, ShardHead, chunk, encryption_keys, erase,
+    Event, Live, Outcome, Record, Rejection, SessionTransfer, ShardHead, chunk, encryption_keys,
+    erase,
 };
 use crate::state::{Key, StateError, StateRead, StateWrite};
+use crate::tagged::Added;
 use crate::tenant::Policy;
 use crate::time::UnixMillis;
 
@@ -82,6 +88,39 @@ impl Holding {
     }
 }
 
+/// The state of a session against which a restore was checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct ReplacedState {
+    version: Version,
+    sequence: u64,
+}
+
+impl ReplacedState {
+    /// The state of this record.
+    #[must_use]
+    pub fn of(live: &Live) -> Self {
+        Self {
+            version: live.version,
+            sequence: live.sharing().sequence,
+        }
+    }
+
+    /// The record of a session that lives here or can be undeleted.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn load_record(
+        state: &impl StateRead,
+        key: SessionKey,
+    ) -> Result<Option<Box<Live>>, StateError> {
+        Ok(match Record::load(state, key.tenant, key.session)? {
+            Some(Record::Live(live)) => Some(Box::new(live)),
+            Some(Record::Tombstone(tombstone)) => tombstone.restorable,
+            Some(Record::Moved(_) | Record::Replica(_) | Record::Erased(_)) | None => None,
+        })
+    }
+}
+
 /// Gives a session the content from a backup, in a new epoch. Its own content is kept as an older version.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Replacement {
@@ -91,6 +130,8 @@ pub struct Replacement {
     pub home: RegionId,
     /// What the backup has.
     pub backup: SessionTransfer,
+    /// If set, `backup` has a sharing state that was made from this state of the session. Since format 16.
+    pub checked: Added<Option<ReplacedState>>,
     /// Whether it also replaces a later write, or a deletion.
     pub overwrites: bool,
     /// The tenant's settings.
@@ -117,8 +158,17 @@ impl Replacement {
         {
             return Ok(Outcome::Rejected(Rejection::Moving));
         }
-        if !holding.compare(key, backup).is_replaced(self.overwrites) {
+        let found = holding.compare(key, backup);
+        if !found.is_replaced(self.overwrites) {
             return erase::restore(state, key, self.home, backup, now, events);
+        }
+        let is_guarded = state.format() >= Format::RECORDED_LOSSES || self.checked.is_some();
+        if is_guarded {
+            let later =
+                ReplacedState::load_record(state, key)?.filter(|_| found != Difference::Older);
+            if later.as_deref().map(ReplacedState::of) != *self.checked {
+                return Ok(Outcome::Done { changed: 0 });
+            }
         }
         if let Some(refusal) = encryption_keys::refusal(state, key.tenant, &backup.key)? {
             return Ok(Outcome::Rejected(refusal));
@@ -139,6 +189,7 @@ impl Replacement {
             live: &backup.live,
             body: &backup.body,
             updated,
+            continues_table: self.checked.is_some(),
         };
         match record {
             Some(Record::Live(live)) => {
@@ -154,6 +205,9 @@ impl Replacement {
             _ => {}
         }
         chunk::remove_references(state, chunks)?;
+        if is_guarded && self.overwrites {
+            record_restore(state, key, now)?;
+        }
         Ok(Outcome::Done { changed: 1 })
     }
 }

@@ -28,6 +28,8 @@ const LATE: Duration = Duration::from_mins(1);
 const MAX_NAMED_KEYS: usize = 8;
 /// The id of the key in the configuration, as in all audit records.
 const CONFIGURED_KEY: KeyId = KeyId([0; 8]);
+/// The actor of a restore, which no API key makes.
+const OPERATOR: &str = "the operator";
 
 #[derive(Default)]
 struct AuditQuota {
@@ -62,6 +64,9 @@ impl AuditQuota {
             return true;
         }
         add_count(&mut self.counted, action, 1);
+        if action == SessionAction::Restore {
+            return false;
+        }
         if self.keys.len() < MAX_NAMED_KEYS {
             self.keys.insert(key);
         }
@@ -76,18 +81,22 @@ const fn name_of(action: SessionAction) -> &'static str {
         SessionAction::Undelete => "session.undelete",
         SessionAction::Rollback => "session.rollback",
         SessionAction::BreakLock => "lock.break",
+        SessionAction::Restore => "session.restore",
     }
 }
 
 /// Whether an audit record with this action comes from a session event.
 pub(in crate::shard) fn is_session_action(action: &str) -> bool {
-    use SessionAction::{BreakLock, Delete, Rollback, Undelete};
-    [Delete, Undelete, Rollback, BreakLock]
+    use SessionAction::{BreakLock, Delete, Restore, Rollback, Undelete};
+    [Delete, Undelete, Rollback, BreakLock, Restore]
         .into_iter()
         .any(|known| name_of(known) == action)
 }
 
-fn author(actor: &Actor) -> String {
+fn author(action: SessionAction, actor: &Actor) -> String {
+    if action == SessionAction::Restore {
+        return OPERATOR.to_owned();
+    }
     let key = actor.key.unwrap_or(CONFIGURED_KEY);
     match &actor.member {
         Some(member) if !is_sealed(member) => title_of(&format!("key {key} of {member}")),
@@ -113,7 +122,7 @@ pub(super) fn add(
                 } else {
                     event.session.to_string()
                 };
-                let (actor, action) = (author(by), name_of(*action).to_owned());
+                let (actor, action) = (author(*action, by), name_of(*action).to_owned());
                 audit::append(
                     state,
                     tenant,
@@ -165,6 +174,11 @@ pub(in crate::shard) fn record_counts(
         return Ok(());
     }
     let mut actors: Vec<_> = keys.iter().map(|key| format!("key {key}")).collect();
+    actors.extend(
+        counted
+            .contains_key(&SessionAction::Restore)
+            .then(|| OPERATOR.to_owned()),
+    );
     actors.extend(has_other_keys.then(|| "unnamed keys".to_owned()));
     let counts: Vec<_> = counted
         .iter()

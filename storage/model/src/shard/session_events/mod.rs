@@ -22,7 +22,7 @@ use crate::tagged_fields;
 use crate::tenant::Actor;
 use crate::time::UnixMillis;
 
-/// What a client does to a session that the audit log records.
+/// What a client or the operator does to a session that the audit log records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub enum SessionAction {
     /// `session.delete`.
@@ -33,6 +33,8 @@ pub enum SessionAction {
     Rollback,
     /// `lock.break`.
     BreakLock,
+    /// `session.restore`: the operator has replaced it by a backup. Since format 16.
+    Restore,
 }
 
 type ActionCounts = BTreeMap<SessionAction, u64>;

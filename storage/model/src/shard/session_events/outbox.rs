@@ -157,6 +157,16 @@ pub(in crate::shard) fn record_removal(
     push(state, key, SessionEventKind::Removed, None, now)
 }
 
+/// Stores [`SessionAction::Restore`].
+pub(in crate::shard) fn record_restore(
+    state: &mut impl StateWrite,
+    key: SessionKey,
+    now: UnixMillis,
+) -> Result<(), StateError> {
+    let kind = SessionEventKind::Action(SessionAction::Restore, Actor::default());
+    push(state, key, kind, None, now)
+}
+
 pub(super) fn acknowledge(
     state: &mut impl StateWrite,
     tenant: TenantId,
