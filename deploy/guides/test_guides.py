@@ -41,8 +41,7 @@ def test_back_up_restore_and_erase(reader: Reader) -> None:
     reader.destroy(EU)
     reader.run("cd; rm -r psp-cluster; unset PSP_ADMIN PSP_ENDPOINT PSP_OPERATOR_KEY_FILE; umask 022")
     reader.provision(EU)
-    reader.follow("restore", "Find", "1.")
-    reader.follow("deploy", "2.", "3.", "4.", "5.", on=EU)
+    reader.follow("restore", "Find", "1.", "2.", on=EU)
     assert COOKIE in reader.follow("restore", "3.", "4.", "5.")
 
     reader.follow("erase", "Erase a login", "Remove it")
