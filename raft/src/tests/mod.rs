@@ -14,6 +14,7 @@ mod messages;
 mod pipeline;
 mod rebuild;
 mod recovery;
+mod recovery_splits;
 mod relays;
 mod replicas;
 mod snapshots;
