@@ -245,6 +245,23 @@ impl Cluster {
         String::from_utf8_lossy(&done.stderr).into_owned()
     }
 
+    /// Removes the copies from all plans of the running cluster, so that only tenants with their own setting have any.
+    pub fn without_plan_copies(self) -> Self {
+        let mut listed = self.json("plan ls -o json");
+        let plans = listed["plans"].as_object_mut().expect("plans by name");
+        std::thread::scope(|threads| {
+            for (name, plan) in plans {
+                if plan["copies"].take().is_null() {
+                    continue;
+                }
+                let (cluster, file) = (&self, self.folder.join(format!("plan-{name}.json")));
+                fs::write(&file, plan.to_string()).expect("a folder of this test");
+                threads.spawn(move || cluster.run(&format!("plan put {name} {}", file.display())));
+            }
+        });
+        self
+    }
+
     /// Runs `pspd dev node VERB POSITION`, which must succeed.
     pub fn dev_node(&self, verb: &str, position: usize) {
         self.run(&format!("dev node {verb} {position}"));

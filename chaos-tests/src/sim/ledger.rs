@@ -206,6 +206,7 @@ fn invoice_total(month: Month, sessions: usize) -> i64 {
         alerts: Vec::new(),
         residency: Residency::new(&[], |_| true, region()).expect("no region is named"),
         replication: ReplicationSettings::default(),
+        replication_source: model::tenant::ReplicationSource::Unrecorded,
         version: 1,
     };
     let used = MonthUsage {

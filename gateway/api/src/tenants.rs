@@ -11,6 +11,10 @@ use crate::Open;
 /// A customer of the store, with its settings.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "these settings are independent of each other"
+)]
 pub struct Tenant {
     /// Its unique name.
     pub name: String,
@@ -61,6 +65,9 @@ pub struct Tenant {
     /// Whether other regions have copies of its sessions.
     #[schema(value_type = ReplicationSettings)]
     pub copies: Open<ReplicationSettings>,
+    /// Whether `copies` is derived from its plan and its regions. Otherwise the operator has set it for this tenant.
+    #[serde(default)]
+    pub copies_follow_plan: bool,
     /// A number that grows with each change of the tenant.
     pub version: u64,
 }
@@ -151,11 +158,14 @@ pub struct OperatorTenantInput {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Vec<String>>)]
     pub regions: Option<Option<Vec<String>>>,
-    /// Its copies in other regions. Null means no copies.
+    /// Its own setting for copies in other regions, which replaces that of its plan. Null means no copies.
     #[serde(default, deserialize_with = "given")]
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<ReplicationSettings>)]
     pub copies: Option<Option<ReplicationSettings>>,
+    /// With true, its copies follow its plan again; omit `copies` then. With false, its present setting becomes its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copies_follow_plan: Option<bool>,
 }
 
 /// Distinguishes a member that is `null` from one that is absent.

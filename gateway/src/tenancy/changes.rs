@@ -9,7 +9,7 @@ use model::tenant::Tenant;
 
 use super::RegionNames;
 use super::audited_admin::AuditedAdmin;
-use crate::error::ApiError;
+use crate::error::{ApiError, Code};
 
 /// The changes that a tenant asks for.
 pub(crate) fn owner_changes(input: TenantInput) -> Vec<TenantChange> {
@@ -42,6 +42,11 @@ pub(crate) fn operator_changes(
     changes.extend(input.limits.map(TenantChange::Limits));
     changes.extend(input.retention.map(TenantChange::Retention));
     changes.extend(input.suspended.map(TenantChange::Suspended));
+    if input.copies.is_some() && input.copies_follow_plan == Some(true) {
+        let text = "Copies either follow the plan or have their own setting: send `copiesFollowPlan` or `copies`, not both";
+        return Err(ApiError::new(Code::InvalidRequest, text));
+    }
+    changes.extend(input.copies_follow_plan.map(TenantChange::CopiesFollowPlan));
     let copies = input.copies.map(Option::unwrap_or_default);
     changes.extend(copies.map(TenantChange::Replication));
     if let Some(regions) = input.regions {
@@ -66,6 +71,7 @@ fn text_of(change: &TenantChange) -> String {
         TenantChange::CapRefusesUse(refuses) => format!("spending cap refuses use {refuses}"),
         TenantChange::Alerts(alerts) => format!("alerts {}", to_json(alerts)),
         TenantChange::Replication(copies) => format!("copies {}", to_json(copies)),
+        TenantChange::CopiesFollowPlan(follows) => format!("copies follow plan {follows}"),
         TenantChange::Erase => "erased".to_owned(),
         TenantChange::Regions(regions) => {
             let regions: Vec<u16> = regions.iter().map(|region| region.get()).collect();

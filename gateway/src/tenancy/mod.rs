@@ -110,6 +110,7 @@ pub(crate) fn shown(
             .map(|former| names.names_of(former)),
         ledger_region: names.name_of(residency.ledger_region),
         copies: tenant.replication.into(),
+        copies_follow_plan: tenant.copies_follow_plan(),
         region_loss: region_loss::region_losses(tenant, plans, sessions, names),
         version: tenant.version,
     }

@@ -420,6 +420,7 @@ async fn what_copies_cost_at_home() {
     let cluster = dev().with_regions(FAR).start().await;
     let clients = Clients::of(&cluster);
     set_copies(&cluster, "payg", "geo");
+    set_copies(&cluster, "enterprise", "none");
     // This plan does not limit the calls of a day.
     set_copies(&cluster, "professional", "geo-sync --plan payg");
     let mut kinds = Vec::new();

@@ -36,6 +36,7 @@ mod moves;
 mod names;
 mod neighbors;
 mod notice;
+mod plan_copies;
 mod recovery;
 mod region_loss;
 mod regions;

@@ -13,6 +13,7 @@ use futures::future::join_all;
 use model::calendar::Month;
 use model::id::TenantId;
 use model::meta::{MetaCommand, TenantCommand, tenants};
+use model::tagged::Added;
 use model::tenant::{Plan, Plans, Retention};
 use tokio::time::Instant;
 
@@ -90,11 +91,16 @@ impl FirstPlans {
 fn unchanged((name, versions): (&String, &BTreeMap<Month, Plan>)) -> Option<TenantCommand> {
     let (month, plan) = versions.first_key_value()?;
     let original = Plans::of_a_new_cluster(*month);
-    (original.0.get(name) == Some(versions)).then(|| TenantCommand::PutPlan {
+    // The plan may get its copies before or after this command, which leaves them as they are.
+    let plan = Plan {
+        copies: Added(None),
+        ..plan.clone()
+    };
+    (versions.len() == 1 && original.newest(name) == Some(&plan)).then(|| TenantCommand::PutPlan {
         name: name.clone(),
         plan: Plan {
             retention: RETENTION,
-            ..plan.clone()
+            ..plan
         },
     })
 }

@@ -54,6 +54,7 @@ pub(super) fn edge_may_propose(edge: NodeId, command: &MetaCommand) -> bool {
             // The edge's gateway sends these for tenants' owners and for the operator.
             TenantCommand::PutPlan { .. }
             | TenantCommand::Create { .. }
+            | TenantCommand::CreateIn { .. }
             | TenantCommand::Change { .. }
             | TenantCommand::Subscribe(..)
             | TenantCommand::ChangeAll { .. } => true,

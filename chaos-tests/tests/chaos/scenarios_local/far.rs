@@ -101,7 +101,9 @@ fn median(took: &[Duration]) -> Duration {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn sessions_follow_their_users_and_outlive_links_regions_and_the_meta_group() {
-    let mut cluster = start(far_apart(dev().with_nodes(NODES))).await;
+    let mut cluster = start(far_apart(dev().with_nodes(NODES)))
+        .await
+        .without_plan_copies();
     let users = Users::new(&cluster);
     remote_reads_cost_one_round_trip(&users).await;
     sessions_follow_users(&users).await;

@@ -113,7 +113,9 @@ pub(super) async fn check_invoice(target: &Target, history: &History) {
 async fn sessions_move_under_load_while_nodes_of_both_sides_are_killed() {
     let seed = seed();
     let mut random = ChaCha8Rng::seed_from_u64(seed);
-    let mut cluster = start(far_apart(dev().with_nodes(NODES))).await;
+    let mut cluster = start(far_apart(dev().with_nodes(NODES)))
+        .await
+        .without_plan_copies();
     let target = Target {
         api_key: cluster.key("payg"),
         ..Target::of(&cluster)

@@ -243,6 +243,7 @@ fn tenant() -> Tenant {
         alerts: Vec::new(),
         residency: Residency::new(&[], |_| true, region(0)).expect("anywhere"),
         replication: ReplicationSettings::default(),
+        replication_source: model::tenant::ReplicationSource::Unrecorded,
         version: 1,
     }
 }

@@ -9,8 +9,10 @@ use model::format::Format;
 use model::status::{ClusterStatus, NodeStatus};
 use serde_json::Value;
 
+use super::Context;
 use super::output::{self, Output, print};
 use super::status_tables::tables;
+use super::tenant_copies::{self, UnbackedSla};
 use client::{Call, Http, cluster_status, json_of, typed};
 use environment::dev_file::DevFile;
 use environment::exit::{Exit, Problem};
@@ -30,12 +32,13 @@ const UPGRADE: &str = "/admin/v1/upgrade";
 /// Prints the combined report of all nodes that can be reached.
 pub(super) async fn status(
     servers: &Http,
-    dev: Option<&DevFile>,
+    context: &Context,
     output: Output,
     check: bool,
 ) -> Result<(), Problem> {
     let whole = cluster_status(servers).await?;
-    print_status(&whole, dev, output)?;
+    let unbacked = tenant_copies::unbacked_slas(context, servers, &whole).await;
+    print_status(&whole, unbacked.as_deref(), context.dev(), output)?;
     if check {
         super::health_check::check(servers, &whole).await?;
     }
@@ -44,14 +47,17 @@ pub(super) async fn status(
 
 fn print_status(
     whole: &ClusterStatus,
+    unbacked: Option<&[UnbackedSla]>,
     dev: Option<&DevFile>,
     output: Output,
 ) -> Result<(), Problem> {
     let positions = dev_positions(whole, dev);
     if output == Output::Table {
-        return print(&tables(whole, &positions));
+        let slas = tenant_copies::unbacked_text(unbacked.unwrap_or_default());
+        return print(&(tables(whole, &positions) + &slas));
     }
     let mut status = to_json(whole);
+    status["unbacked_slas"] = to_json(&unbacked);
     for (at, position) in positions.iter().enumerate() {
         if let Some(position) = position {
             status["nodes"][at]["devNode"] = to_json(position);

@@ -37,6 +37,7 @@ mod status_poll;
 mod status_tables;
 mod table;
 mod tenancy;
+mod tenant_copies;
 mod usage;
 mod webhook;
 
@@ -54,7 +55,7 @@ pub(crate) async fn cluster(context: &Context, command: ClusterCommand) -> Resul
     let servers = context.admin()?;
     match command {
         ClusterCommand::Status { output, check } => {
-            admin::status(&servers, context.dev(), output, check).await
+            admin::status(&servers, context, output, check).await
         }
         ClusterCommand::Credentials => credentials::show(context).await,
         ClusterCommand::Scale { output } => scale::status(&servers, output).await,
@@ -92,9 +93,16 @@ pub(crate) async fn region(context: &Context, command: RegionCommand) -> Result<
         }
         RegionCommand::Add {
             region,
+            dry_run: true,
+            ..
+        } => return tenant_copies::preview(context, &servers, &region).await,
+        RegionCommand::Add {
+            region,
             shards,
             nodes,
+            dry_run: false,
         } => {
+            tenant_copies::announce(context, &servers, &region).await;
             return region::add(
                 &storage_nodes(servers).await,
                 region,

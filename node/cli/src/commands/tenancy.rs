@@ -11,7 +11,9 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::account::{Account, TENANTS, path_of, tenant_and};
-use super::args::tenancy::{KeyCommand, MemberCommand, PlanCommand, TenantChanges, TenantCommand};
+use super::args::tenancy::{
+    CopiesMode, KeyCommand, MemberCommand, PlanCommand, TenantChanges, TenantCommand,
+};
 use super::file::read_json;
 use super::output::{Output, cells, pretty, table};
 use super::session::{erase, receipt_or_erase};
@@ -20,7 +22,7 @@ use client::{Call, Http, get, json_of, percent_encode, send, typed};
 use environment::exit::{Exit, OrProblem as _, Problem};
 use environment::progress;
 
-const PLANS: &str = "/admin/v1/plans";
+pub(super) const PLANS: &str = "/admin/v1/plans";
 /// The cells of a plan in `pspd plan ls`. They are read from its JSON, because the type of a plan refuses the members
 /// that a later server adds.
 const PLAN_CELLS: [&str; 5] = [
@@ -37,6 +39,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 ///
 /// Copies, limits and retention stay JSON: the server checks them, and a later server knows more members.
 fn settings_body(settings: TenantChanges, mut copies: Value) -> Result<Value, Problem> {
+    let follows_plan = settings.copies == Some(CopiesMode::Plan);
+    if follows_plan && (settings.when_silent.is_some() || settings.failover.is_some()) {
+        let text =
+            "`--copies plan` also takes the plan's failover: omit --failover and --when-silent";
+        return Err(Problem::new(Exit::Usage, text));
+    }
     let pinned = |names: Vec<String>| (names != ["all"]).then_some(names);
     let mut body = to_json(&OperatorTenantInput {
         plan: settings.plan,
@@ -44,6 +52,7 @@ fn settings_body(settings: TenantChanges, mut copies: Value) -> Result<Value, Pr
         teams: settings.teams,
         regions: settings.regions.map(pinned),
         suspended: settings.suspended,
+        copies_follow_plan: follows_plan.then_some(true),
         ..OperatorTenantInput::default()
     });
     for (name, value) in [
@@ -51,7 +60,7 @@ fn settings_body(settings: TenantChanges, mut copies: Value) -> Result<Value, Pr
         ("whenSilent", to_json(&settings.when_silent)),
         ("failover", to_json(&settings.failover)),
     ] {
-        if !value.is_null() {
+        if !value.is_null() && !follows_plan {
             copies[name] = value;
             body["copies"] = copies.clone();
         }
@@ -295,6 +304,8 @@ pub(crate) async fn plan(context: &Context, command: PlanCommand) -> Result<(), 
                 "PER",
                 "SESSION PRICE",
                 "PRICES FROM",
+                "COPIES",
+                "FAILOVER",
             ];
             let rows = plans.iter().map(|(name, plan)| {
                 let plan = to_json(plan);
@@ -302,7 +313,11 @@ pub(crate) async fn plan(context: &Context, command: PlanCommand) -> Result<(), 
                     PLAN_CELLS.map(|place| plan.pointer(place));
                 let fee = fee.and_then(Value::as_i64).map(super::dollars::text);
                 let from = prices_from.get(name);
-                cells![name, sessions, calls, fee, per, price, from]
+                let [copies, failover] =
+                    ["/copies/mode", "/copies/failover"].map(|place| plan.pointer(place));
+                cells![
+                    name, sessions, calls, fee, per, price, from, copies, failover
+                ]
             });
             table(heads, rows)
         }

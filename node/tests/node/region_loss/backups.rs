@@ -149,6 +149,7 @@ async fn a_restore_brings_back_a_region_that_was_given_up_but_no_tenant_that_was
     let cluster = dev().with_nodes(1).with_argument("--regions=eu,us,ap");
     let mut fleet = Fleet::of(cluster.with_setting("cluster.shards=2").start().await);
     let erased = fill(&fleet, "bank", "--regions eu").await;
+    fleet.cluster = fleet.cluster.without_plan_copies();
     let kept = fill(&fleet, "shop", "").await;
     let before = records(&fleet, &kept).await;
     let to = fleet.cluster.folder().join("backups").display().to_string();

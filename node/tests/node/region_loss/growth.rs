@@ -11,6 +11,7 @@ use crate::support::dev;
 async fn one_region_grows_to_four_and_the_first_is_removed_without_a_failed_request() {
     let mut fleet = Fleet::of(dev().with_setting("cluster.shards=2").start().await);
     let client = std::sync::Arc::clone(&fleet.client);
+    fleet.run("tenant set enterprise --copies none");
     // These have no copies, and those of `free` are counted in one region.
     let mut born = Vec::new();
     for plan in ["free", "enterprise"].repeat(4) {
@@ -28,7 +29,7 @@ async fn one_region_grows_to_four_and_the_first_is_removed_without_a_failed_requ
     load.until_served().await;
     assert_eq!(fleet.add_region("us", &[3, 4, 5]).await, 1);
     assert_eq!(fleet.add_region("ap", &[6]).await, 2);
-    fleet.set_geo_sync();
+    assert_eq!(fleet.json("tenant show payg")["copies"]["mode"], "geo-sync");
     assert_eq!(fleet.add_region("sa", &[8]).await, 3);
     fleet.until_records_span().await;
     load.until_served().await;

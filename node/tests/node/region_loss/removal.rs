@@ -66,7 +66,7 @@ async fn a_region_is_given_up_before_a_new_record_group_has_a_replica_elsewhere(
         .with_nodes(1)
         .with_argument("--regions=eu,us,ap")
         .with_setting("cluster.shards=1");
-    let mut fleet = Fleet::of(cluster.start().await);
+    let mut fleet = Fleet::of(cluster.start().await.without_plan_copies());
     fleet.run("tenant make old --plan payg");
     fleet
         .until_run("usage correct old --micro-dollars 7 --text early")

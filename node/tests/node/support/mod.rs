@@ -44,9 +44,10 @@ pub(crate) async fn start_with(settings: &[&str]) -> Cluster {
     cluster.start().await
 }
 
-/// Starts three regions of one node each, with these round trips between them.
+/// Starts three regions of one node each, with these round trips between them. No plan has copies.
 pub(crate) async fn start_regions(round_trips: &str) -> Cluster {
-    dev().with_nodes(1).with_regions(round_trips).start().await
+    let cluster = dev().with_nodes(1).with_regions(round_trips);
+    cluster.start().await.without_plan_copies()
 }
 
 /// Starts a cluster of one node, with the master key of another cluster.

@@ -58,6 +58,16 @@ impl Tenants {
         plan: String,
         regions: Vec<RegionId>,
     ) -> Result<Tenant, TryError> {
+        if regions.is_empty() && self.node.writes_format(Format::PLAN_COPIES)? {
+            let make = TenantCommand::CreateIn {
+                request: RequestId(random()),
+                name,
+                title,
+                plan,
+                region: self.node.region,
+            };
+            return self.changed_tenant(make).await;
+        }
         let seals = self.node.writes_format(Format::SEALED_NAMES)?;
         // The tenant's name is known everywhere, so a title that equals it need not be sealed.
         let ledger_region = regions.first().filter(|_| seals && title != name).copied();

@@ -57,7 +57,10 @@ impl TenantStore {
         let moves = |change| {
             matches!(
                 change,
-                &(TenantChange::Regions(_) | TenantChange::Replication(_))
+                &(TenantChange::Regions(_)
+                    | TenantChange::Replication(_)
+                    | TenantChange::Plan(_)
+                    | TenantChange::CopiesFollowPlan(_))
             )
         };
         if changes.iter().any(moves) {
@@ -125,9 +128,14 @@ impl Tenancy for TenantStore {
     }
 
     async fn put_plan(&self, name: String, plan: Plan) -> Result<(), Failure> {
+        let (core, sets_copies) = (&self.parts.core, plan.copies.is_some());
         let command = TenantCommand::PutPlan { name, plan };
         let changed = self.parts.tenants.change_meta(command);
-        changed.await.map(drop).map_err(fail)
+        changed.await.map_err(fail)?;
+        if sets_copies {
+            core.router.notify_all(&*core.node, &ResidencyChanged).await;
+        }
+        Ok(())
     }
 
     async fn tenants(&self, after: Option<TenantId>, limit: usize) -> Result<Vec<Tenant>, Failure> {

@@ -222,6 +222,7 @@ pub fn apply(
     meta.log_time = meta.log_time.max(entry.log_time);
     let record_groups = meta.records.regions.len();
     meta.begin_records(state)?;
+    let regions = tenants::plan_copies::RegionFacts::of(&meta);
     let mut outcomes = Vec::with_capacity(entry.commands.len());
     for command in &entry.commands {
         let is_new = !meta.is_bootstrapped();
@@ -238,6 +239,7 @@ pub fn apply(
     let is_founding = entry
         .commands
         .contains(&MetaCommand::Tenants(TenantCommand::NewCluster));
+    meta.derive_all_copies(state, &regions, &entry.commands)?;
     history::begin(state, &meta, is_founding)?;
     region_settings::begin(state, &meta)?;
     meta.begin_records(state)?;

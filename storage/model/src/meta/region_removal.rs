@@ -45,7 +45,7 @@ impl MetaState {
                 Some("a tenant may use no other region: add one with `pspd tenant set --regions`")
             } else {
                 (others == 1 && tenant.erased.is_none() && tenant.replication.mode != ReplicationMode::None
-                && !self.is_lost(region))
+                && !tenant.copies_follow_plan() && !self.is_lost(region))
             .then_some(
                 "a tenant's copies need two regions: give it another one, or set `--copies none`",
             )

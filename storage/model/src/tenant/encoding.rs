@@ -1,12 +1,13 @@
-//! The stored form of a [`Tenant`]. A record that uses nothing of format 13 has the bytes of format 6.
+//! The stored form of a [`Tenant`]. A record that uses nothing of later formats has the bytes of format 6.
 
 use bincode::de::Decoder;
 use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
 
-use super::{PlanPeriod, Tenant};
+use super::{PlanPeriod, ReplicationSource, Tenant};
 use crate::format::Format;
+use crate::tagged::Added;
 
 /// Stands where format 6 has the spending cap. The first two variants are encoded like its `Option<i64>`.
 #[derive(Encode, Decode)]
@@ -24,6 +25,9 @@ impl Tenant {
     /// The oldest format in which this record can be stored.
     #[must_use]
     pub fn format(&self) -> Format {
+        if self.replication_source != ReplicationSource::Unrecorded {
+            return Format::PLAN_COPIES;
+        }
         if self.is_extended() {
             return Format::PLAN_PERIODS;
         }
@@ -61,6 +65,7 @@ impl Encode for Tenant {
         self.alerts.encode(encoder)?;
         self.residency.encode(encoder)?;
         self.replication.encode(encoder)?;
+        Added(self.replication_source).encode(encoder)?;
         self.version.encode(encoder)
     }
 }
@@ -105,6 +110,7 @@ impl<C> Decode<C> for Tenant {
             alerts: Decode::decode(decoder)?,
             residency: Decode::decode(decoder)?,
             replication: Decode::decode(decoder)?,
+            replication_source: Added::<ReplicationSource>::decode(decoder)?.0,
             version: Decode::decode(decoder)?,
         })
     }

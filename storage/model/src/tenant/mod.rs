@@ -43,7 +43,7 @@ pub use key::{ApiKey, KeyEnd, KeyHash, KeyId, Role};
 pub use limits::Limits;
 pub use periods::{MAX_PERIODS_PER_MONTH, PlanPeriod};
 pub use plan::{MAX_REVISIONS, Plan, Plans, Retention, SessionPrice, Tier};
-pub use replication::{ReplicationKind, ReplicationSettings};
+pub use replication::{ReplicationKind, ReplicationSettings, ReplicationSource};
 pub use residency::Residency;
 pub use webhook_kinds::{WebhookKind, WebhookKinds};
 pub use webhook_store::WebhookStore;
@@ -139,8 +139,10 @@ pub struct Tenant {
     pub alerts: Vec<i64>,
     /// The regions that may have its data.
     pub residency: Residency,
-    /// Its settings for copies in other regions.
+    /// The settings for copies in other regions that are in effect: its own, or those derived from its plan.
     pub replication: ReplicationSettings,
+    /// Where `replication` comes from. Since format 16.
+    pub replication_source: ReplicationSource,
     /// The number of changes of this record.
     pub version: u64,
 }
@@ -174,6 +176,16 @@ impl Tenant {
         self.retention
             .or_else(|| of_plan().map(|plan| plan.retention))
             .unwrap_or_default()
+    }
+
+    /// Whether it has no settings for copies of its own.
+    #[must_use]
+    pub fn copies_follow_plan(&self) -> bool {
+        match self.replication_source {
+            ReplicationSource::Unrecorded => self.replication == ReplicationSettings::default(),
+            ReplicationSource::Plan => true,
+            ReplicationSource::Own => false,
+        }
     }
 
     /// The role of an API key: the lower of its own and its member's. `None` if the member was removed. A member who

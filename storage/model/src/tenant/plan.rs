@@ -1,4 +1,4 @@
-//! Plans: limits, prices and retention as data. They can change while the cluster runs. Every version of a plan is
+//! Plans: limits, prices, retention and copies as data. They can change while the cluster runs. Every version of a plan is
 //! kept, because a closed month is priced by the version that it had.
 
 use std::collections::BTreeMap;
@@ -10,10 +10,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use utoipa::openapi::{ArrayBuilder, ObjectBuilder, RefOr, Schema, Type};
 use utoipa::{PartialSchema, ToSchema};
 
-use super::{Fee, Limits, Per};
+use super::{Fee, Limits, Per, ReplicationSettings};
 use crate::calendar::Month;
 use crate::format::Format;
 use crate::state::{self, Key, StateError, StateRead};
+use crate::tagged::{Added, is_default};
 use crate::time::UnixMillis;
 
 /// Maximum number of plans of a cluster.
@@ -215,6 +216,12 @@ pub struct Plan {
     pub fee: Option<Fee>,
     /// The price of active sessions.
     pub sessions: SessionPrice,
+    /// The copies and failover of its tenants that may use three regions and have no setting of their own. Null means no
+    /// copies. If a change of the plan omits the field, the plan keeps its setting.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(serialize_with = "write_copies", deserialize_with = "read_copies")]
+    #[schema(value_type = Option<ReplicationSettings>)]
+    pub copies: Added<Option<ReplicationSettings>>,
     /// The promised share of successful requests, in millionths. Null promises nothing.
     #[serde(default)]
     pub availability_ppm: Option<u32>,
@@ -223,10 +230,27 @@ pub struct Plan {
     pub retention: Retention,
 }
 
+fn write_copies<S: Serializer>(
+    copies: &Added<Option<ReplicationSettings>>,
+    to: S,
+) -> Result<S::Ok, S::Error> {
+    copies.0.serialize(to)
+}
+
+fn read_copies<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Added<Option<ReplicationSettings>>, D::Error> {
+    let given = Option::<ReplicationSettings>::deserialize(from)?;
+    Ok(Added(Some(given.unwrap_or_default())))
+}
+
 impl Plan {
     /// The oldest format in which this plan can be stored.
     #[must_use]
     pub fn format(&self) -> Format {
+        if self.copies.is_some() {
+            return Format::PLAN_COPIES;
+        }
         if self.fee.is_some_and(|fee| fee.keys_per_seat.is_some()) {
             return Format::LEDGER_EVENTS;
         }
@@ -290,7 +314,7 @@ impl Plans {
     }
 
     /// The plans that the command [`Bootstrap`](crate::meta::MetaCommand::Bootstrap) adds. A new cluster then changes
-    /// them so that they keep older versions of sessions (`raft::host::first_plans`).
+    /// them so that they keep older versions of sessions (`raft::host::first_plans`), and gives those with an SLA copies.
     #[must_use]
     pub fn of_a_new_cluster(from: Month) -> Self {
         let limits = |live_sessions, calls_per_day, (calls_per_second, burst)| Limits {
@@ -308,6 +332,7 @@ impl Plans {
             limits: limits(Some(10), None, (100, 1000)),
             fee: None,
             sessions: SessionPrice::Included,
+            copies: Added(None),
             availability_ppm: None,
             retention: Retention::default(),
         };

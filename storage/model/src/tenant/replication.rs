@@ -89,7 +89,29 @@ pub enum ReplicationKind {
     Leased,
 }
 
+/// Where a tenant's [`ReplicationSettings`] come from. Since format 16.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub enum ReplicationSource {
+    /// Not recorded: settings other than the default ones are the tenant's own.
+    #[default]
+    Unrecorded,
+    /// The meta group derives them from the tenant's plan and regions.
+    Plan,
+    /// The operator has set them for this tenant.
+    Own,
+}
+
+/// The number of regions that a tenant needs to survive the loss of any one. A plan's copies apply from this number on.
+pub const FAILOVER_REGIONS: usize = 3;
+
 impl ReplicationSettings {
+    /// The settings of the plans with an SLA in a new cluster.
+    pub const FOR_SLA: Self = Self {
+        mode: ReplicationMode::GeoSync,
+        when_silent: SilentSuccessor::Stop,
+        failover: FailoverMode::Automatic,
+    };
+
     /// What a command needs to know of these settings.
     #[must_use]
     pub const fn replication_kind(self) -> ReplicationKind {

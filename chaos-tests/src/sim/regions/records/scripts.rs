@@ -36,7 +36,7 @@ const GEO_SYNC: TenantChange = TenantChange::Replication(ReplicationSettings {
     failover: FailoverMode::Automatic,
 });
 
-/// Gives the tenants their copies. In the style `records`, every third seed has none.
+/// Gives the tenants their copies. In the style `records`, every third seed has none. In `growth`, they follow their plan.
 pub(super) async fn prepare(run: &Run, world: &mut World) -> Result<(), Violation> {
     let plan = &run.lab.plan;
     if matches!(plan.style, Style::Outages | Style::Upgrade)
@@ -44,6 +44,11 @@ pub(super) async fn prepare(run: &Run, world: &mut World) -> Result<(), Violatio
     {
         for account in &run.accounts {
             world.change_tenant(account.tenant, GEO_SYNC).await?;
+        }
+    } else if plan.style == Style::Records {
+        for account in &run.accounts {
+            let none = TenantChange::Replication(ReplicationSettings::default());
+            world.change_tenant(account.tenant, none).await?;
         }
     }
     if plan.style != Style::Upgrade {

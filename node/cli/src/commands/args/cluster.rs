@@ -81,6 +81,9 @@ pub(crate) enum RegionCommand {
         /// The number of nodes that found it.
         #[arg(long, default_value_t = 3)]
         nodes: u16,
+        /// Add nothing. Only print the tenants whose data would be copied to the region. Needs the operator's key.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Move everything out of a region, and remove it for good. Its nodes then stop. Sessions that were deleted there can no
     /// longer be undeleted. Send it to a node of another region (`--admin`).

@@ -113,14 +113,14 @@ pub(crate) struct TenantChanges {
     /// Names of the regions that the tenant is pinned to, or `all`. The region of its ledger must be among them.
     #[arg(long, value_delimiter = ',')]
     pub(crate) regions: Option<Vec<String>>,
-    /// Copies of the tenant's sessions in other regions.
+    /// Copies of the tenant's sessions in other regions, instead of the plan's. `plan` restores the plan's.
     #[arg(long, value_enum)]
     pub(crate) copies: Option<CopiesMode>,
     /// With `geo-sync`: what happens to writes, and to reads that are not local, while the successor region does not
-    /// answer. Default: `stop`.
+    /// answer.
     #[arg(long, value_enum)]
     pub(crate) when_silent: Option<WhenSilent>,
-    /// Whether an operator or the cluster starts the failover when a region is lost. Default: `manual`.
+    /// Whether an operator or the cluster starts the failover when a region is lost.
     #[arg(long, value_enum)]
     pub(crate) failover: Option<FailoverBy>,
 }
@@ -135,6 +135,8 @@ pub(crate) enum CopiesMode {
     Geo,
     /// A write is acknowledged when the successor region has it, too.
     GeoSync,
+    /// Remove the tenant's own setting: copies and failover follow its plan.
+    Plan,
 }
 
 /// What `geo-sync` does while the successor region does not answer.

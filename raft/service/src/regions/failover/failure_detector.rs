@@ -200,7 +200,9 @@ impl Failover {
             self.node.residency_changed.notify_one();
             self.node.keys_changed.notify_one();
         }
-        if before.records.copies_confirmed != map.records.copies_confirmed {
+        if before.records.copies_confirmed != map.records.copies_confirmed
+            || before.records.copies_changed != map.records.copies_changed
+        {
             self.replication.clear_tenant_replication();
             self.node.residency_changed.notify_one();
         }

@@ -8,7 +8,9 @@ use super::{OWN_PLAN, TenantChange};
 use crate::calendar::Month;
 use crate::format::Format;
 use crate::id::TenantId;
-use crate::tenant::{self, MAX_ALERTS, MAX_MEMBERS, Member, Plans, Role, Tenant, Term};
+use crate::tenant::{
+    self, MAX_ALERTS, MAX_MEMBERS, Member, Plans, ReplicationSource, Role, Tenant, Term,
+};
 use crate::time::UnixMillis;
 
 impl Tenant {
@@ -60,6 +62,12 @@ impl Tenant {
                     return Err("a tenant has at most 16 alerts, and none is negative");
                 }
                 self.alerts.clone_from(alerts);
+            }
+            TenantChange::CopiesFollowPlan(true) => {
+                self.replication_source = ReplicationSource::Plan;
+            }
+            TenantChange::CopiesFollowPlan(false) => {
+                self.replication_source = ReplicationSource::Own;
             }
             TenantChange::Erase if self.id == TenantId::DEFAULT => {
                 return Err("the cluster's own tenant cannot be erased");

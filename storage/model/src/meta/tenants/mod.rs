@@ -5,8 +5,12 @@
 
 mod change;
 mod copies;
+mod create;
+pub(super) mod plan_copies;
 mod plans;
 mod restore;
+
+pub(super) use create::bootstrap;
 
 use bincode::{Decode, Encode};
 
@@ -20,9 +24,9 @@ use crate::id::{RegionId, RequestId, TenantId};
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
 use crate::tenant::replication::{ReplicationKind, ReplicationMode};
 use crate::tenant::{
-    self, Limits, Plan, Plans, ReplicationSettings, Residency, Retention, Role, Tenant, Term,
+    Limits, Plan, Plans, ReplicationSettings, ReplicationSource, Residency, Retention, Role, Tenant,
 };
-use crate::time::UnixMillis;
+use create::NewTenant;
 
 /// The plan of the cluster's own tenant.
 const OWN_PLAN: &str = "enterprise";
@@ -73,10 +77,23 @@ pub enum TenantCommand {
     /// Notes that a restored tenant has its ledger. Since format 14.
     LedgerRestored(TenantId),
     /// In the log entry that raises the format to 14 or later: the cluster was just founded, so the `source` of its
-    /// events names it.
+    /// events names it. Since format 16, its plans with an SLA also get copies.
     NewCluster,
     /// Notes which events a tenant's webhook endpoints want. Since format 15.
     Subscribe(TenantId, Subscription),
+    /// Like [`Self::Create`], for a tenant that is not pinned. Since format 16.
+    CreateIn {
+        /// The same for every retry.
+        request: RequestId,
+        /// Unique.
+        name: String,
+        /// The displayed name.
+        title: String,
+        /// Its plan's name.
+        plan: String,
+        /// The region of the node that received the request.
+        region: RegionId,
+    },
 }
 
 impl TenantCommand {
@@ -96,14 +113,25 @@ impl TenantCommand {
             }
             Self::Subscribe(..) => Format::WEBHOOKS,
             Self::Restore(tenant) => tenant.format(),
+            Self::CreateIn { .. }
+            | Self::Change {
+                change: TenantChange::CopiesFollowPlan(_),
+                ..
+            } => Format::PLAN_COPIES,
+            Self::ChangeAll { changes, .. }
+                if changes
+                    .iter()
+                    .any(|change| matches!(change, TenantChange::CopiesFollowPlan(_))) =>
+            {
+                Format::PLAN_COPIES
+            }
             Self::Change {
                 change: TenantChange::CapRefusesUse(_),
                 ..
             }
             | Self::ChangeAll { .. } => Format::PLAN_PERIODS,
-            Self::RestoreBeforeLedger(..) | Self::LedgerRestored(_) | Self::NewCluster => {
-                Format::LEDGER_EVENTS
-            }
+            Self::RestoreBeforeLedger(tenant, _) => tenant.format().max(Format::LEDGER_EVENTS),
+            Self::LedgerRestored(_) | Self::NewCluster => Format::LEDGER_EVENTS,
             Self::Create { .. } | Self::Change { .. } => Format::OLDEST,
         }
     }
@@ -134,12 +162,14 @@ pub enum TenantChange {
     Alerts(Vec<i64>),
     /// The regions to which it is pinned. If empty, it may use all.
     Regions(Vec<RegionId>),
-    /// Its settings for copies in other regions.
+    /// Settings for copies in other regions that replace those of its plan.
     Replication(ReplicationSettings),
     /// Erases everything of the tenant for good. Its usage is still billed.
     Erase,
     /// Whether the spending cap also refuses the first use of older sessions in a month. Since format 13.
     CapRefusesUse(bool),
+    /// Whether its copies follow its plan. With `false`, the present settings become its own. Since format 16.
+    CopiesFollowPlan(bool),
 }
 
 /// A tenant's record.
@@ -195,76 +225,7 @@ fn name_key(name: &str) -> Key {
     Key::TenantName(*blake3::hash(name.as_bytes()).as_bytes())
 }
 
-/// Stores the plans and the tenant of a new cluster.
-pub(super) fn bootstrap(state: &mut impl StateWrite, meta: &mut MetaState) {
-    let now = meta.log_time;
-    let month = Month::of(now);
-    let residency = meta.residency(&[]);
-    let residency = residency.expect("a cluster is made with a region");
-    state.put(Key::Plans, codec::encode(&Plans::of_a_new_cluster(month)));
-    let own = fresh(
-        TenantId::DEFAULT,
-        RequestId([0; 16]),
-        now,
-        "default".to_owned(),
-        "This cluster".to_owned(),
-        OWN_PLAN,
-        residency,
-    );
-    put(state, &own);
-    state.put(name_key(&own.name), codec::encode(&own.id));
-    meta.next_tenant = TenantId::DEFAULT.0.saturating_add(1);
-}
-
-fn fresh(
-    id: TenantId,
-    made_by: RequestId,
-    now: UnixMillis,
-    name: String,
-    title: String,
-    plan: &str,
-    residency: Residency,
-) -> Tenant {
-    Tenant {
-        id,
-        name,
-        title,
-        created: now,
-        made_by,
-        suspended: false,
-        erased: None,
-        terms: vec![Term {
-            from: Month::of(now),
-            plan: plan.to_owned(),
-            developers: 1,
-            teams: 1,
-        }],
-        periods: Vec::new(),
-        limits: None,
-        retention: None,
-        members: Vec::new(),
-        spending_cap: None,
-        cap_refuses_use: false,
-        alerts: Vec::new(),
-        residency,
-        replication: ReplicationSettings::default(),
-        version: 1,
-    }
-}
-
 impl MetaState {
-    /// The residency of a new tenant that is pinned to these regions, if any.
-    fn residency(&self, wanted: &[RegionId]) -> Result<Residency, &'static str> {
-        let first = self
-            .regions
-            .keys()
-            .copied()
-            .filter(|region| self.is_settled(*region))
-            .min_by_key(|region| self.is_lost(*region) && !self.records.regions.is_empty());
-        let first = first.ok_or("there is no region yet")?;
-        Residency::new(wanted, |region| self.is_settled(region), first)
-    }
-
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "all others change the record alone"
@@ -278,10 +239,12 @@ impl MetaState {
     ) -> Result<(), &'static str> {
         let needs_region =
             matches!(change, TenantChange::Regions(_)) && self.needs_another_region(record);
+        let keeps_copies = format >= Format::PLAN_COPIES
+            && *change == TenantChange::Replication(record.replication);
         match change {
             // When a lost region returns, it receives the other regions' changes as copies, so the copies must stay.
             TenantChange::Regions(_) | TenantChange::Replication(_)
-                if !self.has_all_regions() && !needs_region =>
+                if !self.has_all_regions() && !needs_region && !keeps_copies =>
             {
                 Err("a tenant's regions and copies cannot be changed while a region is lost")
             }
@@ -292,10 +255,17 @@ impl MetaState {
             TenantChange::Regions(regions) => {
                 let there = |region| self.is_settled(region);
                 record.residency.change(regions, there)?;
+                if record.copies_follow_plan() {
+                    // The pin wins: the copies are derived from it.
+                    return Ok(());
+                }
                 self.has_room_for(record.replication, &record.residency)
             }
             TenantChange::Replication(copies) => {
                 record.replication = *copies;
+                if format >= Format::PLAN_COPIES {
+                    record.replication_source = ReplicationSource::Own;
+                }
                 self.has_room_for(*copies, &record.residency)
             }
             _ => record.change(change, format, plans, self.log_time),
@@ -350,50 +320,30 @@ pub(super) fn apply(
             plan,
             regions,
         } => {
-            if let Some(known) = tenant_named(state, name)? {
-                return Ok(if known.made_by == *request {
-                    Ok(MetaOutcome::Tenant(known.id))
-                } else {
-                    Err("another tenant has this name")
-                });
-            }
-            if !tenant::is_name(name) || !tenant::is_title(title) {
-                return Ok(Err(
-                    "a name has 1 to 40 of a-z, 0-9 and inner hyphens, a title 1 to 200 bytes and no control characters",
-                ));
-            }
-            if plans.newest(plan).is_none() {
-                return Ok(Err("there is no such plan"));
-            }
-            let residency = match meta.residency(regions) {
-                Ok(residency)
-                    if meta.is_lost(residency.ledger_region)
-                        && regions.len() < 3
-                        && state.format() >= Format::RECORD_GROUPS =>
-                {
-                    return Ok(Err(
-                        "the first of the tenant's regions is lost: name another one first",
-                    ));
-                }
-                Ok(residency) => residency,
-                Err(why) => return Ok(Err(why)),
-            };
-            let id = TenantId(meta.next_tenant.max(TenantId::DEFAULT.0.saturating_add(1)));
-            meta.next_tenant = id.0.saturating_add(1);
-            let names = (name.clone(), title.clone());
-            let made = fresh(
-                id,
-                *request,
-                meta.log_time,
-                names.0,
-                names.1,
+            let new = NewTenant {
+                request: *request,
+                name,
+                title,
                 plan,
-                residency,
-            );
-            put(state, &made);
-            meta.place_records(state, id, &made.residency);
-            state.put(name_key(name), codec::encode(&id));
-            Ok(MetaOutcome::Tenant(id))
+            };
+            let residency = meta.first_residency(regions, state.format());
+            new.create(state, meta, residency, &plans)?
+        }
+        TenantCommand::CreateIn {
+            request,
+            name,
+            title,
+            plan,
+            region,
+        } => {
+            let new = NewTenant {
+                request: *request,
+                name,
+                title,
+                plan,
+            };
+            let residency = meta.residency_in(*region, plans.newest(plan));
+            new.create(state, meta, residency, &plans)?
         }
         TenantCommand::Change { tenant, change } => {
             change_all(state, meta, *tenant, std::slice::from_ref(change), &plans)?
@@ -414,7 +364,10 @@ pub(super) fn apply(
             subscription.store(state, *tenant)?;
             Ok(MetaOutcome::Done)
         }
-        TenantCommand::NewCluster => Ok(MetaOutcome::Done),
+        TenantCommand::NewCluster => {
+            plans::back_slas(state, plans);
+            Ok(MetaOutcome::Done)
+        }
         TenantCommand::LedgerRestored(tenant) => {
             history::note_ledger_restored(state, *tenant)?;
             Ok(MetaOutcome::Done)
@@ -455,6 +408,9 @@ fn change_all(
         changed = meta.move_records(state, tenant, &record.residency)?;
     }
     if changed.is_ok() {
+        if meta.has_all_regions() {
+            meta.derive_copies(&mut record, plans);
+        }
         copies::note_change(state, meta, &mut record)?;
     }
     if changed.is_ok() && had_no_limit && record.limits(plans).live_sessions.is_some() {
@@ -471,5 +427,7 @@ fn change_all(
     }))
 }
 
+#[cfg(test)]
+mod plan_copies_tests;
 #[cfg(test)]
 mod tests;

@@ -5,8 +5,9 @@ use crate::calendar::Month;
 use crate::codec;
 use crate::format::Format;
 use crate::state::{Key, StateWrite};
+use crate::tagged::Added;
 use crate::tenant::plan::MAX_PLANS;
-use crate::tenant::{self, Plan, Plans};
+use crate::tenant::{self, Plan, Plans, ReplicationSettings};
 
 /// Adds a plan or its next version. Since format 13, the running month keeps the prices and the promise that it has.
 pub(super) fn put(
@@ -23,12 +24,19 @@ pub(super) fn put(
     if !plans.0.contains_key(name) && plans.0.len() >= MAX_PLANS {
         return Err("there are 64 plans, the most that there may be");
     }
+    // A script that only knows prices and limits must not remove the copies of all tenants.
+    let present = plans.newest(name).and_then(|present| present.copies.0);
+    let plan = &Plan {
+        copies: Added(plan.copies.0.or(present)),
+        ..plan.clone()
+    };
     let running = plans.at(name, month).cloned();
     let versions = plans.0.entry(name.to_owned()).or_default();
     if let Some(running) = running.filter(|_| state.format() >= Format::PLAN_PERIODS) {
         let running = Plan {
             limits: plan.limits,
             retention: plan.retention,
+            copies: plan.copies,
             ..running
         };
         versions.retain(|from, _| *from < month);
@@ -41,6 +49,23 @@ pub(super) fn put(
     }
     state.put(Key::Plans, codec::encode(&plans));
     Ok(MetaOutcome::Done)
+}
+
+/// Gives the plans of a new cluster the copies that their SLA needs. Since format 16.
+pub(super) fn back_slas(state: &mut impl StateWrite, mut plans: Plans) {
+    if state.format() < Format::PLAN_COPIES {
+        return;
+    }
+    for plan in plans
+        .0
+        .values_mut()
+        .flat_map(|versions| versions.values_mut())
+    {
+        if plan.availability_ppm.is_some() {
+            plan.copies.get_or_insert(ReplicationSettings::FOR_SLA);
+        }
+    }
+    state.put(Key::Plans, codec::encode(&plans));
 }
 
 /// Adds the plans of a backup that the cluster lacks. A cluster without tenants of its own also takes those that it has
@@ -70,11 +95,12 @@ fn is_unchanged(plans: &Plans, name: &str) -> bool {
     let (Some(first), Some(versions)) = (new.newest(name), plans.0.get(name)) else {
         return false;
     };
-    // A new cluster changes the retention by itself.
+    // A new cluster changes the retention and the copies by itself.
     let retention = first.retention;
     versions.values().all(|plan| {
         Plan {
             retention,
+            copies: first.copies,
             ..plan.clone()
         } == *first
     })

@@ -6,8 +6,8 @@ use crate::format::Format;
 use crate::meta::history::{self, BillingStart};
 use crate::meta::{MetaOutcome, MetaState};
 use crate::state::{StateError, StateWrite};
-use crate::tenant::Tenant;
 use crate::tenant::replication::ReplicationKind;
+use crate::tenant::{Plans, Tenant};
 
 pub(super) fn restore(
     state: &mut impl StateWrite,
@@ -42,6 +42,7 @@ pub(super) fn restore(
         return Ok(Err("the cluster lacks a region of the tenant"));
     }
     meta.next_tenant = meta.next_tenant.max(tenant.id.0.saturating_add(1));
+    meta.derive_copies(tenant, &Plans::load(state)?);
     meta.uses_leases |= tenant.replication.replication_kind() == ReplicationKind::Leased;
     put(state, tenant);
     meta.place_records(state, tenant.id, &tenant.residency);

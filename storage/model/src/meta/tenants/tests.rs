@@ -6,6 +6,7 @@ use crate::id::{NodeId, RegionId};
 use crate::meta::{self, MetaCommand, MetaEntry, NodeAddress, RegionRecord};
 use crate::tenant::{MAX_SEALED, MAX_TITLE, SEALED};
 use crate::testing::MemoryState;
+use crate::time::UnixMillis;
 
 fn at(text: &str) -> UnixMillis {
     parse_date(text).expect("a date")

@@ -15,6 +15,7 @@
 //! | `claims.rs` | names that were claimed in a region that is lost |
 //! | `permits.rs` | requests release their run permits while they wait for other regions |
 //! | `pins.rs` | a region is lost while a tenant's regions change |
+//! | `plans.rs` | tenants with the copies of their plans, also new ones during a loss |
 //! | `reads.rs` | old pointers, damaged copies, regions that do not answer |
 //! | `refusals.rs` | what a node can tell a refused client: regions that are away, and why a key has ended |
 //! | `spending_caps.rs` | a spending cap holds over all regions |
@@ -45,6 +46,7 @@ mod operator;
 mod outages;
 mod permits;
 mod pins;
+mod plans;
 mod quorum;
 mod reads;
 mod records;
