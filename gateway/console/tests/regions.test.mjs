@@ -7,12 +7,16 @@ import { follow, row, sees } from './support/browser.mjs';
 import { client, login, RARE, report, until } from './support/cluster.mjs';
 import { setUp } from './support/fixture.mjs';
 
-const { site, open } = RARE.skip ? {} : await setUp(1, ['--regions', 'eu,us,ap', '--rtt', 'eu-us=2,eu-ap=2,us-ap=2']);
+// The region stays silent without being declared lost.
+const options = ['--regions', 'eu,us,ap', '--rtt', 'eu-us=2,eu-ap=2,us-ap=2', '--set', 'cluster.failover_after=5m'];
+const { site, open } = RARE.skip ? {} : await setUp(1, options);
 const links = async (change) => {
   for (const link of ['eu-ap', 'us-ap']) await site.dev('link', change, link);
 };
 
 test('both consoles name a region that is away, and go on without it', RARE, async (t) => {
+  // With its plan's copies, the tenant would miss nothing.
+  await site.operator('PATCH', '/tenants/payg', { copies: null });
   const key = site.keys.payg;
   const { id } = await site.api(key)('PUT', '/sessions/@near', login('1'));
   await report(site.api(key), 'near', 'ok');

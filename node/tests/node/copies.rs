@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::support::clients::Clients;
-use crate::support::{AP, EU, FAR, US, region_status, start_regions};
+use crate::support::{AP, EU, FAR, US, dev, region_status, start_regions};
 
 /// The answer to a read.
 #[derive(Debug)]
@@ -159,7 +159,10 @@ async fn region_is_gone(cluster: &Cluster, clients: &Clients, id: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_waits_for_the_successor_or_goes_on_without_it_as_its_tenant_wants() {
-    let cluster = start_regions(FAR).await;
+    // Once the successor is declared lost, the next region takes its place.
+    let cluster = dev().with_setting("cluster.failover_after=5m");
+    let cluster = cluster.with_nodes(1).with_regions(FAR).start().await;
+    let cluster = cluster.without_plan_copies();
     let clients = Clients::of(&cluster);
     cluster.run("tenant set payg --copies geo-sync");
     let id = clients.create(EU, clients.key("payg")).await;
