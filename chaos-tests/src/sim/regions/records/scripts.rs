@@ -36,7 +36,7 @@ const GEO_SYNC: TenantChange = TenantChange::Replication(ReplicationSettings {
     failover: FailoverMode::Automatic,
 });
 
-/// Gives the tenants their copies. In the style `records`, every third seed has none. In `growth`, they follow their plan.
+/// Gives the tenants their copies. In the style `records`, every third seed has none.
 pub(super) async fn prepare(run: &Run, world: &mut World) -> Result<(), Violation> {
     let plan = &run.lab.plan;
     if matches!(plan.style, Style::Outages | Style::Upgrade)
@@ -220,7 +220,7 @@ pub(super) async fn growth(run: &Run, world: &mut World) -> Result<(), Violation
         run.excuse(Duration::MAX);
         world.schedule(0, Action::Fault);
     }
-    // One tenant has copies from the second region on, the other one only after the first region has left.
+    // One tenant has copies from the second region on, the other one from the third on, by its plan.
     let mut tenants = run.accounts.each_ref().map(|account| account.tenant);
     tenants.rotate_left(world.dice.random_range(0..2));
     for region in &added {
@@ -231,7 +231,6 @@ pub(super) async fn growth(run: &Run, world: &mut World) -> Result<(), Violation
         .remove_region(RegionId::FIRST, RegionAction::Remove)
         .await?;
     world.heal_regions().await?;
-    world.change_tenant(tenants[1], GEO_SYNC).await?;
     world.until_records_are_placed().await?;
     // Sessions that are not written get their copies in the background.
     world.pass(3 * PAUSE).await?;

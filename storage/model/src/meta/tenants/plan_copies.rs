@@ -54,6 +54,7 @@ impl MetaState {
             return Ok(());
         }
         let plans = Plans::load(state)?;
+        self.uses_leases |= self.needs_leases_soon(&plans);
         for mut tenant in all(state)? {
             let present = tenant.replication;
             self.derive_copies(&mut tenant, &plans);
@@ -64,6 +65,20 @@ impl MetaState {
             }
         }
         Ok(())
+    }
+
+    /// Whether a plan's automatic failover is about to apply. If nodes only got their first lease then, writes would fail.
+    fn needs_leases_soon(&self, plans: &Plans) -> bool {
+        let mut copies = plans
+            .0
+            .keys()
+            .filter_map(|name| plans.newest(name)?.copies.0);
+        self.regions.len() >= FAILOVER_REGIONS
+            && self
+                .regions
+                .keys()
+                .any(|region| self.phase(*region) == Some(RegionPhase::Syncing))
+            && copies.any(|copies| copies.replication_kind() == ReplicationKind::Leased)
     }
 
     /// Updates a tenant's record, unless it has settings of its own.

@@ -189,9 +189,12 @@ fn copies_begin_when_the_third_region_has_joined_and_end_with_the_second() {
         RegionRecord::new("third", 1),
         1,
     )));
-    for expected in [NONE, NONE, SYNC] {
+    for expected in [(NONE, false), (NONE, true), (SYNC, true)] {
         cluster.complete_phase(3);
-        assert_eq!(cluster.copies("acme"), expected);
+        assert_eq!(
+            (cluster.copies("acme"), cluster.meta().uses_leases),
+            expected
+        );
     }
     for moving in RecordMove::page(&cluster.state, TenantId(0), 10).unwrap() {
         cluster.apply(MetaCommand::Records(RecordCommand::Finish(
