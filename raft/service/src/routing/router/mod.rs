@@ -228,6 +228,10 @@ impl Router {
                 if leader == Some(links.directory.me()) && links.is_child(group) {
                     return Err(TryError::OTHER_SHARD);
                 }
+                // The same after an election in a record group: the caller retries with this node's replica.
+                if leader == Some(links.directory.me()) && group.is_records() {
+                    return Err(TryError::NotReady(NotReadyReason::NoQuorum));
+                }
             }
             avoid.push(node);
             retry_after(&self.node, error, deadline).await?;
