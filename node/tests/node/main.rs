@@ -37,6 +37,7 @@ mod names;
 mod neighbors;
 mod notice;
 mod outage_locks;
+mod plan_copies;
 mod recovery;
 mod region_loss;
 mod regions;
