@@ -189,6 +189,9 @@ impl AdminApi for HostAdmin {
             Some(NodePhase::Leaving) => reasons.push("leaving".to_owned()),
             Some(NodePhase::Active) | None => {}
         }
+        if self.service.tenancy().is_cut_off() {
+            reasons.push("auth-stale".to_owned());
+        }
         if self.host.is_isolated() {
             reasons.push("alone".to_owned());
         } else if self.host.is_unreachable() {

@@ -200,7 +200,10 @@ impl Service {
     /// If there is no such region, or if the meta group refuses the change.
     pub fn change_region(&self, request: RegionRequest) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
-            let changed = self.parts.failover.handle_region_request(&request).await;
+            let mut changed = self.parts.failover.handle_region_request(&request).await;
+            if changed.is_ok() && request.act == model::status::RegionAction::Serve {
+                changed = self.parts.api_keys.lift_max_age().await;
+            }
             changed.map_err(|error| error.into_failure(false))
         })
     }

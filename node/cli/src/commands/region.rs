@@ -275,6 +275,11 @@ pub(super) async fn change(
     };
     let call = Call::new(Method::POST, "/admin/v1/regions").json(&body);
     servers.call(&call).await?;
+    if act == RegionAction::Serve {
+        console::note(&format!(
+            "warning: until {region} reaches the other regions, it accepts keys that were revoked there and tenants that were suspended there"
+        ));
+    }
     if matches!(act, RegionAction::Remove | RegionAction::GiveUp) {
         console::note(&format!(
             "{region} is being removed. It is gone when `pspd region status` no longer lists it"

@@ -5,6 +5,7 @@
 //! - What was found of a key is cached for [`CACHE_TTL`] at most, and not beyond a revocation or change of which this
 //!   node was notified.
 //! - A node that has not heard from a directory leader for `auth_max_age` accepts no key by its own copy.
+//!   `isolation.rs` has the same limit for a whole region.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use model::time::UnixMillis;
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
+use super::isolation::Isolation;
 use super::key_cache::RemoteKeyCache;
 use crate::core_parts::Core;
 use crate::error::{NotReadyReason, TryError};
@@ -170,6 +172,7 @@ pub(crate) struct Authenticator {
     pub(super) router: Arc<Router>,
     pub(super) regions: Arc<Regions>,
     pub(super) identities: Identities,
+    pub(super) isolation: Isolation,
     pub(super) remote_keys: RemoteKeyCache,
     /// Whether the node has asked the record groups for changes of keys since its start (`key_follower.rs`).
     pub(super) has_caught_up: AtomicBool,
@@ -182,6 +185,7 @@ impl Authenticator {
             router: Arc::clone(&core.router),
             regions: Arc::clone(&core.regions),
             identities: Identities::default(),
+            isolation: Isolation::new(),
             remote_keys: RemoteKeyCache::default(),
             has_caught_up: AtomicBool::new(false),
         }
@@ -288,7 +292,9 @@ impl Authenticator {
 
     fn look_up(&self, hash: &KeyHash) -> Result<Option<Arc<Access>>, TryError> {
         let age = self.directory_age()?;
-        if age.is_none_or(|age| age > self.node.config.auth_max_age) {
+        if age.is_none_or(|age| age > self.node.config.auth_max_age)
+            || self.may_lack_revocations()?
+        {
             return Err(TryError::NotReady(NotReadyReason::Stale));
         }
         let key = self.node.read_directory(|view| ApiKey::load(view, *hash))?;

@@ -28,7 +28,7 @@ use crate::routing::router::query::{GroupQuery, Queried};
 /// How long a node that starts tries to catch up.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for one step.
-const STEP_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Tenants that are compared at a time.
 const CONCURRENT_TENANTS: usize = 32;
 /// Most keys in one command.
@@ -101,7 +101,7 @@ impl ApiKeys {
         self.authenticator
             .has_caught_up
             .store(true, Ordering::Relaxed);
-        let mut rounds = Job::FollowKeys.rounds(&self.node);
+        let (mut rounds, mut stored) = (Job::FollowKeys.rounds(&self.node), None);
         while rounds.next().await {
             if self
                 .node
@@ -111,10 +111,13 @@ impl ApiKeys {
             {
                 tracing::debug!(%error, "the directory may lack changes of API keys: it is tried again");
             }
+            if let Err(error) = Box::pin(self.watch_isolation(&mut stored)).await {
+                tracing::debug!(%error, "the contact with the meta group is not recorded: it is tried again");
+            }
         }
     }
 
-    async fn follow_all(&self) -> Result<(), TryError> {
+    pub(super) async fn follow_all(&self) -> Result<(), TryError> {
         let groups = self.node.record_groups()?.into_iter();
         join_all(groups.map(|group| self.follow(group)))
             .await
@@ -122,7 +125,7 @@ impl ApiKeys {
             .collect()
     }
 
-    async fn follow(&self, group: GroupId) -> Result<(), TryError> {
+    pub(super) async fn follow(&self, group: GroupId) -> Result<(), TryError> {
         let directory = self.node.directory()?;
         loop {
             let after = self

@@ -4,6 +4,7 @@
 //! | file | what |
 //! |---|---|
 //! | `identify.rs` | what a key permits, from this node's own copies |
+//! | `isolation.rs` | limits the time for which an isolated region accepts keys |
 //! | `remote_keys.rs`, `key_cache.rs` | keys that are stored in other regions only |
 //! | `changes.rs` | makes and changes tenants and plans |
 //! | `record_moves.rs` | moves a tenant's own records to their record group |
@@ -23,6 +24,7 @@ pub(crate) mod changes;
 mod delivery;
 mod denials;
 pub(crate) mod identify;
+mod isolation;
 mod key_cache;
 pub(crate) mod key_follower;
 pub(crate) mod keys;

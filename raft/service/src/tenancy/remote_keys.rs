@@ -46,7 +46,7 @@ impl Authenticator {
             regions.any(|(there, _)| there == region)
         });
         // A node that starts may not know all regions yet.
-        if !is_there && self.meta_age().is_none() {
+        if !is_there && self.meta_age().is_none() || self.is_cut_off() != Ok(false) {
             return KeyLookup::Stale;
         }
         // A record here that shows the key's end is right: another region may have missed it.

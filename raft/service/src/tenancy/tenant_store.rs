@@ -44,6 +44,12 @@ impl fmt::Debug for TenantStore {
 }
 
 impl TenantStore {
+    /// Whether this node refuses the API keys of all tenants, because its region has been isolated for too long.
+    #[must_use]
+    pub fn is_cut_off(&self) -> bool {
+        self.parts.authenticator.is_cut_off() == Ok(true)
+    }
+
     /// Carries out a command that makes these changes of one tenant.
     async fn change(
         &self,

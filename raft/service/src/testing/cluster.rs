@@ -215,7 +215,10 @@ impl MetaGroup for Handle {
     }
 
     fn staleness(&self) -> Option<Duration> {
-        Some(Duration::ZERO)
+        self.cluster
+            .meta
+            .is_heard_in(self.region)
+            .then_some(Duration::ZERO)
     }
 
     async fn change(&self, command: MetaCommand) -> Result<MetaOutcome, ProposeError> {

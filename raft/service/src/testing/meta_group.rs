@@ -139,6 +139,12 @@ impl FakeMetaGroup {
         );
     }
 
+    /// Whether a region reaches the leader.
+    pub(super) fn is_heard_in(&self, region: RegionId) -> bool {
+        let leader = self.state.lock().leader;
+        leader.is_some_and(|leader| self.links.are_connected(leader, region))
+    }
+
     /// The leader, once it is elected.
     fn leader(&self) -> Option<RegionId> {
         let state = self.state.lock();

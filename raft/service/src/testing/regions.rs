@@ -32,6 +32,8 @@ use crate::{KeyRing, MasterKey, Service, ServiceConfig};
 pub struct FakeRegions {
     /// The wall clock of all nodes.
     pub clock: Arc<FakeClock>,
+    /// The settings of nodes that start from now on.
+    pub config: ServiceConfig,
     cluster: Arc<Cluster>,
     clock_rates: [f64; 3],
     /// For each region, the numbers of the master keys in its file, and the keys that its node has read.
@@ -131,6 +133,7 @@ impl FakeRegions {
         };
         let regions = Self {
             clock,
+            config: ServiceConfig::default(),
             cluster: Arc::new(cluster),
             clock_rates,
             master_keys: Mutex::default(),
@@ -144,7 +147,7 @@ impl FakeRegions {
         let region = region_of(node).expect("each node is of a region");
         let config = ServiceConfig {
             clock_rate: self.clock_rates[usize::from(region.get())],
-            ..ServiceConfig::default()
+            ..self.config.clone()
         };
         let keys = self.read_master_keys(region);
         let clock: Arc<dyn Clock> = Arc::clone(&self.clock) as _;

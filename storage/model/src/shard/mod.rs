@@ -29,6 +29,7 @@
 //! | `billing.rs`, `invoices.rs`, `activation_rights.rs` | `Billing`, `Correct`: invoices and spending caps |
 //! | `outbox.rs`, `ledger_backup.rs` | `Billing`: events for the usage sink; ledgers in backups |
 //! | `sessions_elsewhere.rs`, `key_seats.rs` | `Billing`: a limit of live sessions over all shards; API keys as seats |
+//! | `majority_contact.rs` | `Billing`: a region's last contact with the meta group, beside its heartbeat |
 //! | `outages.rs`, `missed_calls.rs` | `Billing`: a region's outages, and the calls that they cost a tenant |
 //! | `webhooks/` | `Billing`: a tenant's webhook endpoints and their queues |
 //! | `call_grants.rs` | `GrantCalls`: shares of a tenant's daily calls |
@@ -72,6 +73,7 @@ mod invoices;
 mod key_seats;
 mod ledger;
 mod ledger_backup;
+mod majority_contact;
 mod missed_calls;
 mod moves;
 mod names;
@@ -139,6 +141,7 @@ pub use ledger::{
 pub use ledger_backup::{
     LedgerOrigin, LedgerPart, LedgerPosition, LedgerRestore, LedgerSummary, RecordSources,
 };
+pub use majority_contact::{ContactStep, MajorityContact};
 pub use missed_calls::{MissedCalls, MissedMinute, Outage};
 pub use moves::{Location, MoveStep, Moved, PendingMove};
 pub use names::{

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 
-use super::Outcome;
+use super::{ContactStep, MajorityContact, Outcome};
 use crate::calendar::Month;
 use crate::codec;
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
+use crate::tagged::Added;
 use crate::time::UnixMillis;
 
 /// The time between two heartbeats.
@@ -27,8 +28,10 @@ const DROPPED: usize = 4;
 const MAX_OUTAGES: usize = 1000;
 
 /// The last heartbeat of a region.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Heartbeat {
+    /// The region's last contact with the meta group. Since format 16.
+    pub contact: Added<MajorityContact>,
     /// Its log time.
     at: UnixMillis,
     /// Heartbeats go on until one is later than this.
@@ -74,6 +77,8 @@ pub enum HeartbeatStep {
         /// gap in log time comes from wall clocks that were set.
         is_unbroken: bool,
     },
+    /// Changes [`Heartbeat::contact`]. Since format 16.
+    Contact(ContactStep),
 }
 
 impl HeartbeatStep {
@@ -84,6 +89,7 @@ impl HeartbeatStep {
     ) -> Result<Outcome, StateError> {
         let mut last = Heartbeat::load(state)?;
         match self {
+            Self::Contact(step) => last.contact.0.apply(step, now),
             Self::Calls => {
                 if !last.is_active() {
                     last.at = now;

@@ -6,6 +6,7 @@
 //! | `leases.rs` | leases alone, on clocks that run too fast or too slow |
 //! | `cut_off.rs` | a region is cut off at any moment |
 //! | `successor.rs` | what a successor has, and a region that returns |
+//! | `isolated_keys.rs` | for how long an isolated region accepts API keys |
 //! | `quorum.rs` | all regions are isolated |
 //! | `operator.rs` | a region is evacuated, filled again, and declared lost |
 //! | `moves.rs` | sessions with copies move |
@@ -35,6 +36,7 @@ mod claims;
 mod continuity;
 mod cut_off;
 mod expiry;
+mod isolated_keys;
 mod leases;
 mod lists;
 mod locks;

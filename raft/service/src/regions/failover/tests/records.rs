@@ -27,7 +27,7 @@ impl Clients {
         self.regions.tenancy(from).make_key(key).await.unwrap();
     }
 
-    fn accepts(&self, region: RegionId, number: u8) -> bool {
+    pub(super) fn accepts(&self, region: RegionId, number: u8) -> bool {
         matches!(
             self.regions
                 .tenancy(region)
