@@ -122,14 +122,15 @@ impl Names {
     ) -> Result<SessionId, Failure> {
         let patience = deadline.saturating_duration_since(Instant::now()) / 3;
         let record = self.record(tenant, name, None, Instant::now() + patience);
-        if let Some(binding) = record.await.ok().and_then(|record| record.binding) {
+        let stored = record.await.map(|record| record.binding);
+        if let Ok(Some(binding)) = stored {
             let state = Box::pin(self.inspect(tenant, &binding, deadline));
             match timeout_at(Instant::now() + patience, state).await {
                 Ok(Ok(state)) if confirms(&state, name, &binding) => return Ok(binding.session),
                 Ok(Ok(NameState::Ended)) => {
                     return Ok(binding.session);
                 }
-                Ok(Err(Failure::RegionLease)) | Err(_) => {
+                Ok(Err(Failure::RegionLease | Failure::Unavailable { .. })) | Err(_) => {
                     if self.has_held(tenant, name, &binding).await {
                         return Ok(binding.session);
                     }
@@ -141,7 +142,14 @@ impl Names {
                 Ok(_) => {}
             }
         }
-        Box::pin(self.resolve(tenant, name, deadline)).await
+        let resolved = Box::pin(self.resolve(tenant, name, deadline)).await;
+        // A lookup takes the name of a deleted session in a lost region for free, but that region can still undelete it.
+        if matches!(resolved, Err(Failure::Refused(Refused::NotFound)))
+            && stored?.is_some_and(|binding| self.homes.is_home_lost(binding.session))
+        {
+            return Err(unchanged(TryError::NotReady(NotReadyReason::HomeLost)));
+        }
+        resolved
     }
 
     /// Whether a binding's session can be taken for the name's last one without asking it. It must not be the session of a

@@ -49,6 +49,35 @@ async fn saves_in_three_regions_make_one_session_that_is_found_after_it_moves() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_session_that_was_moved_and_deleted_is_erased_by_name_while_either_region_is_lost() {
+    for (lost, name, other) in [(AP, "ap", EU), (EU, "eu", AP)] {
+        let (users, _) = Clients::new(NO_COPIES, &[]).await;
+        let session = users.until_saved(EU, "shop").await;
+        users.relocate(EU, session, AP).await;
+        users.until_saved(US, "shop").await;
+        users.delete(US, session).await;
+        until_passed(Duration::from_secs(3)).await;
+        users.regions.kill(lost);
+        users.act(US, name, RegionAction::Failover).await.unwrap();
+        until_passed(Duration::from_secs(1)).await;
+        for from in [US, other] {
+            let (service, shop) = (users.regions.service(from), "shop".parse().unwrap());
+            let last = service
+                .resolve_last(users.tenant, &shop, None, REQUEST)
+                .await;
+            assert_eq!(
+                last.map(|last| last.session),
+                Ok(session),
+                "{name} {from:?}"
+            );
+        }
+        let service = users.regions.service(US);
+        let receipt = service.erase(users.tenant, session, REQUEST).await.unwrap();
+        assert_eq!(receipt.regions, [lost]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn with_two_regions_known_names_work_and_new_ones_wait_while_the_first_is_lost() {
     let settings = replication(ReplicationMode::GeoSync, FailoverMode::Automatic);
     let users = Clients::new(settings, &[EU, US]).await.0;
