@@ -231,7 +231,7 @@ async fn check_session_limit(lab: &Lab, service: &Arc<Service>) -> Result<(), Vi
     let today = Day::of(lab.true_time().plus(CLOCK_TOLERANCE));
     let days = service.tenancy().daily_figures(TENANT, Day(0), today).await;
     let days = days.map_err(|failure| violation(failure.to_string()))?;
-    let last_days = days.values().filter_map(|region| region.last());
+    let last_days = days.values().flatten().filter_map(|region| region.last());
     let live: u64 = last_days.map(|day| day.figures.live).sum();
     let most = u64::try_from(lab.plan.sessions.saturating_sub(1)).unwrap_or(u64::MAX);
     if live > most.saturating_mul(lab.table(region()).shards().into()) {

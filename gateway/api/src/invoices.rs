@@ -289,6 +289,10 @@ pub struct Sla {
     pub regions: RegionEffects,
     /// The credit for missing the promise.
     pub credit: SlaCredit,
+    /// Lost regions that did not respond. `regions` lacks their figures, and the other numbers may change when they
+    /// return. Absent if the report is complete.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_regions: Vec<String>,
 }
 
 /// How many calls may fail within the promised availability.

@@ -16,6 +16,14 @@ pub struct Usage {
     pub months: Vec<UsageMonth>,
     /// The days with any use.
     pub days: Vec<UsageDay>,
+    /// Lost regions that did not respond. The days lack their figures, and the months may lack their newest sessions.
+    /// Absent if the report is complete.
+    #[serde(
+        default,
+        rename = "missingRegions",
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    pub missing_regions: Vec<String>,
 }
 
 /// The billed sessions of a month.

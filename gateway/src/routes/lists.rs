@@ -63,10 +63,29 @@ async fn page(
         Some(KeyScope::Prefix(_)) => tokens.current().seal_hidden_cursor(tenant, after),
         Some(KeyScope::Tag(_)) | None => tokens.current().seal_cursor(tenant, after),
     });
-    Ok(Answer::json(
-        StatusCode::OK,
-        vec![answers::list_reply(&reply, page, next)],
-    ))
+    page_answer(call, &reply, page, next)
+}
+
+/// The response with a page. It has a warning if a takeover may have missed sessions.
+fn page_answer(
+    call: &Call,
+    reply: &ListReply,
+    page: Page,
+    next: Option<String>,
+) -> Result<Answer, ApiError> {
+    let mut answer = Answer::json(StatusCode::OK, vec![answers::list_reply(reply, page, next)]);
+    let lost = call.app.sessions.partly_listed(call.caller.tenant)?;
+    if !lost.is_empty() {
+        let names = RegionNames::known(&*call.app.sessions)
+            .names_of(&lost)
+            .join(", ");
+        let text = format!(
+            "sessions that lost regions had not copied yet are left out: {}",
+            names.escape_default()
+        );
+        append_warning(&mut answer.headers, &text);
+    }
+    Ok(answer)
 }
 
 pub(super) async fn search(call: Call) -> Result<Response, ApiError> {
@@ -126,10 +145,7 @@ pub(super) async fn search(call: Call) -> Result<Response, ApiError> {
         sessions: found.sessions,
         next: None,
     };
-    let mut answer = Answer::json(
-        StatusCode::OK,
-        vec![answers::list_reply(&reply, page, next)],
-    );
+    let mut answer = page_answer(&call, &reply, page, next)?;
     if !away.is_empty() {
         let names = RegionNames::known(&*call.app.sessions)
             .names_of(&away)

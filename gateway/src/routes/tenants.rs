@@ -21,7 +21,7 @@ use crate::address::{Address, name_part};
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::export::{Export, ExportFormat, ExportedLog};
-use crate::respond::Answer;
+use crate::respond::{Answer, append_warning};
 use crate::tenancy::{self, RegionNames};
 
 pub(super) async fn send_json(
@@ -146,11 +146,29 @@ pub(super) async fn remove_member(call: Call) -> Result<Response, ApiError> {
     apply_changes(&call, vec![TenantChange::RemoveMember(name)]).await
 }
 
+/// Sends a report, with a warning if regions are missing from it.
+async fn send_report(
+    call: &Call,
+    report: &impl Serialize,
+    missing: &[String],
+) -> Result<Response, ApiError> {
+    let mut response = send_json(call, StatusCode::OK, report).await?;
+    if !missing.is_empty() {
+        let text = format!(
+            "the figures of lost regions are left out: {}",
+            missing.join(", ").escape_default()
+        );
+        append_warning(response.headers_mut(), &text);
+    }
+    Ok(response)
+}
+
 pub(super) async fn usage(call: Call) -> Result<Response, ApiError> {
     let names = RegionNames::known(&*call.app.sessions);
     let (from, to) = days(&call)?;
     let usage = tenancy::usage(&*call.app.tenancy, call.caller.tenant, &names, from, to);
-    send_json(&call, StatusCode::OK, &usage.await?).await
+    let usage = usage.await?;
+    send_report(&call, &usage, &usage.missing_regions).await
 }
 
 pub(super) async fn sla(call: Call) -> Result<Response, ApiError> {
@@ -161,7 +179,8 @@ pub(super) async fn sla(call: Call) -> Result<Response, ApiError> {
     };
     let names = RegionNames::known(&*call.app.sessions);
     let sla = tenancy::sla_of(&*call.app.tenancy, call.caller.tenant, &names, month, now);
-    send_json(&call, StatusCode::OK, &sla.await?).await
+    let sla = sla.await?;
+    send_report(&call, &sla, &sla.missing_regions).await
 }
 
 pub(super) async fn analytics(call: Call) -> Result<Response, ApiError> {

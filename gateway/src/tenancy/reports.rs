@@ -18,7 +18,7 @@ use model::time::UnixMillis;
 
 use super::RegionNames;
 use super::regional_calls::RegionalCalls;
-use super::usage::first_region;
+use super::usage::{first_region, missing_regions};
 use crate::error::{ApiError, Code};
 
 /// Most minutes in an SLA report.
@@ -72,7 +72,7 @@ pub(crate) async fn sla_of(
     }
     let regions = tenancy.daily_figures(tenant, first, last).await?;
     let mut effects = RegionEffects::default();
-    for day in DayUsage::sum(regions.values(), first) {
+    for day in DayUsage::sum(regions.values().flatten(), first) {
         effects.sessions_moved += day.figures.moved;
         effects.conflicts += day.figures.conflicts;
         effects.degraded_minutes += day.figures.degraded;
@@ -105,6 +105,7 @@ pub(crate) async fn sla_of(
         bad_minutes: bad.iter().take(MAX_MINUTES).map(minute).collect(),
         outages: missed.outages.iter().map(outage).collect(),
         regions: effects,
+        missing_regions: missing_regions(&regions, names),
         credit: SlaCredit {
             percent_of_fee: credit_percent,
             micro_dollars: invoice.credit(credit_percent),

@@ -63,13 +63,19 @@ pub(crate) async fn usage(
     let regions = tenancy.daily_figures(tenant, from, to).await?;
     let calls =
         RegionalCalls::load(tenancy, tenant, regions.keys().copied().collect(), from, to).await?;
-    let totals = DayUsage::sum(regions.values(), from);
+    let totals = DayUsage::sum(regions.values().flatten(), from);
     let mut days: BTreeSet<Day> = totals.iter().map(|row| row.day).collect();
     days.extend(calls.days.keys());
     let day = |day: Day| {
         let by_region = calls.by_region(day);
         let of_region = |(region, calls): (&RegionId, &Option<u64>)| {
-            let figures = DayUsage::on(regions.get(region).map_or(&[], Vec::as_slice), day);
+            let figures = DayUsage::on(
+                regions
+                    .get(region)
+                    .and_then(Option::as_ref)
+                    .map_or(&[], Vec::as_slice),
+                day,
+            );
             RegionUsage {
                 region: region.get(),
                 name: names.name_of(*region),
@@ -86,7 +92,11 @@ pub(crate) async fn usage(
                 sessions: meters(DayUsage::on(&totals, day)),
                 calls: calls.days.get(&day).map_or(0, |counted| counted.total),
             },
-            regions: by_region.iter().map(of_region).collect(),
+            regions: by_region
+                .iter()
+                .filter(|(region, _)| !matches!(regions.get(*region), Some(None)))
+                .map(of_region)
+                .collect(),
         }
     };
     Ok(Usage {
@@ -94,7 +104,17 @@ pub(crate) async fn usage(
         to: to.to_string(),
         months,
         days: days.into_iter().map(day).collect(),
+        missing_regions: missing_regions(&regions, names),
     })
+}
+
+/// The names of the regions without figures.
+pub(super) fn missing_regions(
+    regions: &BTreeMap<RegionId, Option<Vec<DayUsage>>>,
+    names: &RegionNames,
+) -> Vec<String> {
+    let missing = regions.iter().filter(|(_, days)| days.is_none());
+    names.names_of(missing.map(|(region, _)| region))
 }
 
 /// The number of the first region. Programs from before `regions` existed expect a number in a day's `region`.

@@ -36,6 +36,7 @@ mod moves;
 mod names;
 mod neighbors;
 mod notice;
+mod outage_access;
 mod recovery;
 mod region_loss;
 mod regions;

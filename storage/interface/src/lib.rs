@@ -216,6 +216,14 @@ pub trait Sessions: Send + Sync + 'static {
         RegionOutages::default()
     }
 
+    /// The lost regions that a tenant's lists leave out, although they may have sessions without a copy elsewhere.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    fn partly_listed(&self, _tenant: TenantId) -> Result<Vec<RegionId>, Failure> {
+        Ok(Vec::new())
+    }
+
     /// The gateways of all regions, as this node sees them.
     fn gateways(&self) -> Vec<GatewayInfo> {
         Vec::new()

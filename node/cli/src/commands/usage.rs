@@ -135,7 +135,18 @@ fn print_usage(usage: &Value, output: Output) -> Result<(), Problem> {
     if output == Output::Json {
         return pretty(usage, None);
     }
-    let Usage { months, days, .. } = typed(usage)?;
+    let Usage {
+        months,
+        days,
+        missing_regions,
+        ..
+    } = typed(usage)?;
+    if !missing_regions.is_empty() {
+        print(&format!(
+            "Incomplete: without the lost regions {}\n",
+            missing_regions.join(", ")
+        ))?;
+    }
     let months = months.iter();
     let rows = months.map(|it| cells![it.month, it.active_sessions, it.closed]);
     table(["MONTH", "ACTIVE SESSIONS", "CLOSED"], rows)?;

@@ -3,6 +3,7 @@
 //! | module | what |
 //! |---|---|
 //! | `states.rs` | `Regions` knows the states of regions, and which a tenant may use |
+//! | `silence.rs` | bounds the wait for a region that is lost or unreachable |
 //! | `homes.rs` | `Homes` finds sessions that live outside their birth region |
 //! | `leases/` | `Leases` decides whether this node may serve what another region could take over |
 //! | `replication/` | `Replication` knows what other regions have, and so which writes may be acknowledged |
@@ -27,5 +28,6 @@ pub(crate) mod phases;
 pub(crate) mod replication;
 pub(crate) mod residency;
 pub(crate) mod session_counts;
+mod silence;
 pub(crate) mod states;
 pub(crate) mod successors;

@@ -61,7 +61,10 @@ impl Successors {
     ) -> Result<Vec<Shard>, TryError> {
         let mut groups = self.regions.shards_of(links, tenant)?;
         let backing = self.replication.replication_kind(tenant)?;
-        groups.retain(|shard| !self.is_taken_over(shard.group, backing));
+        let has_successor = |region| matches!(self.successor_of(region, tenant), Ok(Some(_)));
+        groups.retain(|shard| {
+            !(self.is_taken_over(shard.group, backing) && shard.region().is_some_and(has_successor))
+        });
         Ok(groups)
     }
 

@@ -62,6 +62,11 @@ impl Sessions for Service {
         self.parts.core.regions.outages(among)
     }
 
+    fn partly_listed(&self, tenant: TenantId) -> Result<Vec<RegionId>, Failure> {
+        let regions = self.parts.lists.partly_listed(tenant);
+        regions.map_err(|error| error.into_failure(false))
+    }
+
     fn gateways(&self) -> Vec<GatewayInfo> {
         let links = self.parts.core.node.links();
         links.map_or_else(|_starting| Vec::new(), |links| links.directory.gateways())

@@ -25,7 +25,7 @@ const MAX_SESSIONS: u64 = 100_000;
 const WORK_BYTES: usize = 1 << 20;
 
 /// Statistics of a tenant's sessions in one shard.
-#[derive(Encode, Decode)]
+#[derive(Clone, Copy, Encode, Decode)]
 pub(crate) struct AnalyticsQuery(pub(crate) TenantId);
 
 impl GroupQuery for AnalyticsQuery {

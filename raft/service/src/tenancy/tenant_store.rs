@@ -244,7 +244,7 @@ impl Tenancy for TenantStore {
         tenant: TenantId,
         from: Day,
         to: Day,
-    ) -> Result<BTreeMap<RegionId, Vec<DayUsage>>, Failure> {
+    ) -> Result<BTreeMap<RegionId, Option<Vec<DayUsage>>>, Failure> {
         self.parts.usage.days(tenant, from, to).await.map_err(fail)
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use bincode::{Decode, Encode};
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use interface::Refused;
 use model::calendar::{Day, Month};
 use model::format::Format;
@@ -30,12 +30,14 @@ use crate::billing::activations::Activations;
 use crate::billing::ledgers::Ledgers;
 use crate::billing::spending_caps::SpendingCaps;
 use crate::core_parts::Core;
-use crate::error::TryError;
+use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
 use crate::regions::homes::Homes;
 use crate::routing::proposer::Proposer;
+use crate::routing::retry::with_present_tables;
 use crate::routing::router::Router;
 use crate::routing::router::query::{GroupQuery, NodeRequest};
+use crate::routing::shards::Shard;
 
 /// Most records in one answer.
 const MAX_RECORDS: usize = 1000;
@@ -92,7 +94,7 @@ impl Usage {
         tenant: TenantId,
         from: Day,
         to: Day,
-    ) -> Result<BTreeMap<RegionId, Vec<DayUsage>>, TryError> {
+    ) -> Result<BTreeMap<RegionId, Option<Vec<DayUsage>>>, TryError> {
         let regions = self
             .ask_shards(tenant, DaysQuery { tenant, from, to })
             .await?;
@@ -101,33 +103,41 @@ impl Usage {
                 .map(|(day, figures)| DayUsage { day, figures })
                 .collect()
         };
-        let sum = |(region, shards): (_, Vec<_>)| {
+        let sum = |shards: Vec<_>| {
             let shards: Vec<Vec<DayUsage>> = shards.into_iter().map(rows).collect();
-            (region, DayUsage::sum(&shards, from))
+            DayUsage::sum(&shards, from)
         };
-        Ok(regions.into_iter().map(sum).collect())
+        Ok(regions
+            .into_iter()
+            .map(|(region, shards)| (region, shards.map(sum)))
+            .collect())
     }
 
-    /// The answers of all shards that may have sessions of a tenant, by region.
-    async fn ask_shards<Q: GroupQuery<Part = LocalNode>>(
+    /// The answers of all shards that may have sessions of a tenant, by region. `None` if one of its shards is away.
+    async fn ask_shards<Q: GroupQuery<Part = LocalNode> + Copy>(
         &self,
         tenant: TenantId,
         query: Q,
-    ) -> Result<BTreeMap<RegionId, Vec<Q::Answer>>, TryError> {
+    ) -> Result<BTreeMap<RegionId, Option<Vec<Q::Answer>>>, TryError> {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
-        let shards = || Ok(self.ledgers.ledger_and_shards(tenant)?.1);
-        let answers = self
-            .router
-            .query_all(&shards, &query, deadline)
-            .await?
-            .into_iter();
-        let mut regions: BTreeMap<RegionId, Vec<Q::Answer>> = BTreeMap::new();
-        for (region, answer) in
-            answers.filter_map(|(shard, answer)| Some((shard.region()?, answer)))
-        {
+        let ask = |shard: Shard| async move {
+            let query = Box::pin(self.router.query(shard, query, deadline));
+            let answer = self.ledgers.unless_away(shard.group, query).await?;
+            Ok::<_, TryError>(shard.region().map(|region| (region, answer)))
+        };
+        let answers = with_present_tables(&self.node, deadline, || async {
+            let (_, shards) = self.ledgers.ledger_and_shards(tenant)?;
+            try_join_all(shards.into_iter().map(ask)).await
+        })
+        .await?;
+        let mut regions: BTreeMap<RegionId, Vec<_>> = BTreeMap::new();
+        for (region, answer) in answers.into_iter().flatten() {
             regions.entry(region).or_default().push(answer);
         }
-        Ok(regions)
+        Ok(regions
+            .into_iter()
+            .map(|(region, answers)| (region, answers.into_iter().collect()))
+            .collect())
     }
 
     /// Queries a tenant's ledger for something of format 14. Before that format, the answer is empty.
@@ -282,11 +292,12 @@ impl Usage {
         tenant: TenantId,
     ) -> Result<BTreeMap<RegionId, SessionAnalytics>, TryError> {
         let regions = self.ask_shards(tenant, AnalyticsQuery(tenant)).await?;
-        let sum = |(region, shards): (_, Vec<SessionAnalytics>)| {
+        let sum = |(region, shards): (_, Option<Vec<SessionAnalytics>>)| {
+            let shards = shards.ok_or(TryError::NotReady(NotReadyReason::Unreachable))?;
             let none = SessionAnalytics::default();
-            (region, shards.iter().fold(none, SessionAnalytics::merge))
+            Ok((region, shards.iter().fold(none, SessionAnalytics::merge)))
         };
-        Ok(regions.into_iter().map(sum).collect())
+        regions.into_iter().map(sum).collect()
     }
 
     /// See [`model::tenant::service::Tenancy::grant_calls`]. `limit` is the tenant's limit of calls in a day.

@@ -40,7 +40,7 @@ impl GroupQuery for RecordsQuery {
 }
 
 /// The figures of a tenant's days, from the first day to the last.
-#[derive(Encode, Decode)]
+#[derive(Clone, Copy, Encode, Decode)]
 pub(crate) struct DaysQuery {
     pub(crate) tenant: TenantId,
     pub(crate) from: Day,

@@ -300,7 +300,7 @@ pub trait Tenancy: Send + Sync + 'static {
     /// See [`Failure`].
     async fn invoice(&self, tenant: TenantId, month: Month) -> Result<Option<Invoice>, Failure>;
 
-    /// The figures of a period in each of the tenant's regions, with a row for each day with changes.
+    /// The figures of a period in each of the tenant's regions: a row for each day with changes, or `None` if it is away.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -309,7 +309,7 @@ pub trait Tenancy: Send + Sync + 'static {
         tenant: TenantId,
         from: Day,
         to: Day,
-    ) -> Result<BTreeMap<RegionId, Vec<DayUsage>>, Failure>;
+    ) -> Result<BTreeMap<RegionId, Option<Vec<DayUsage>>>, Failure>;
 
     /// Ledger records after the number `after`, with all usage before the call, and the ledger's length and hash.
     ///

@@ -368,12 +368,12 @@ impl Tenancy for MemoryTenancy {
         tenant: TenantId,
         from: Day,
         to: Day,
-    ) -> Result<BTreeMap<RegionId, Vec<DayUsage>>, Failure> {
+    ) -> Result<BTreeMap<RegionId, Option<Vec<DayUsage>>>, Failure> {
         self.with(|state, _| {
             let days = shard::daily_figures(&state.shard, tenant, from, to);
             let days = days.map_err(|_never| Failure::Damaged)?;
             let usage = |(day, figures)| DayUsage { day, figures };
-            Ok([(RegionId::FIRST, days.into_iter().map(usage).collect())].into())
+            Ok([(RegionId::FIRST, Some(days.into_iter().map(usage).collect()))].into())
         })
     }
 

@@ -17,6 +17,7 @@ import {
   thisMonth,
   Time,
 } from '../../ui';
+import { MissingRegions } from './missing-regions';
 import { MonthSelect, useMonth } from './month';
 
 function Report({ sla }: { sla: Schema<'Sla'> }) {
@@ -110,6 +111,7 @@ export function SlaPage() {
   });
   return (
     <Page title="SLA" description="Availability, as measured by your own calls." actions={<MonthSelect />}>
+      <MissingRegions names={sla.data?.missingRegions} />
       <Loaded query={sla}>{(sla) => <Report sla={sla} />}</Loaded>
     </Page>
   );

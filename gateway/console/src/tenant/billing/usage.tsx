@@ -3,6 +3,7 @@ import { bytes, count, dayName, Empty, Loaded, Page, Section, Stat, Table } from
 import { DownloadButton } from '../download';
 import { useUsage } from '../queries';
 import { dayOf, UsageChart } from './chart';
+import { MissingRegions } from './missing-regions';
 import { addMonths, MonthSelect, useMonth } from './month';
 
 const exportLedger = () =>
@@ -65,6 +66,7 @@ export function UsagePage() {
         </>
       }
     >
+      <MissingRegions names={usage.data?.missingRegions} />
       <Loaded query={usage}>{(usage) => <Figures usage={usage} />}</Loaded>
     </Page>
   );

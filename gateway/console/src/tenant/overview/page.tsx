@@ -3,6 +3,7 @@ import { useState } from 'react';
 import { count, Empty, Loaded, Loading, Notice, Page, Section, Stat } from '../../ui';
 import { dayOf, DAY_MS, UsageChart } from '../billing/chart';
 import { CapNotice, CostStat } from '../billing/cost';
+import { MissingRegions } from '../billing/missing-regions';
 import { usePermissions } from '../caller';
 import { ImportButton } from '../logins/import';
 import { Live } from '../logins/live';
@@ -80,6 +81,7 @@ function RecentUse() {
   const usage = useUsage({ from: dayOf(Date.now() - 29 * DAY_MS), to: dayOf(Date.now()) });
   return (
     <Section title="Last 30 days">
+      <MissingRegions names={usage.data?.missingRegions} />
       <Loaded query={usage}>
         {(usage) => (
           <div className="columns">

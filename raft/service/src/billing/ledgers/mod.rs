@@ -4,6 +4,7 @@
 //! shows all usage that was acknowledged before. What a lost region has not booked is billed when it is back.
 //! A closed invoice is stored when it or a later one is first made.
 
+mod away;
 pub(crate) mod queries;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use model::shard::{
 };
 use model::tenant::invoice::{Invoice, KeysByPlan, MonthUsage, Terms};
 use model::tenant::sla::OutageCost;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::error::{NotReadyReason, TryError};
@@ -50,6 +52,8 @@ pub(crate) struct Ledgers {
     router: Arc<Router>,
     regions: Arc<Regions>,
     proposer: Arc<Proposer>,
+    /// When each group of a lost region last failed to respond.
+    silent_at: Mutex<BTreeMap<GroupId, Instant>>,
 }
 
 impl Ledgers {
@@ -64,6 +68,7 @@ impl Ledgers {
             router: Arc::clone(router),
             regions: Arc::clone(regions),
             proposer: Arc::clone(proposer),
+            silent_at: Mutex::default(),
         }
     }
 
@@ -75,11 +80,6 @@ impl Ledgers {
         let links = self.node.links()?;
         let ledger = self.regions.ledger_of(&links, tenant)?;
         Ok((ledger, self.regions.shards_of(&links, tenant)?))
-    }
-
-    /// See [`Regions::is_away`].
-    pub(crate) fn is_away(&self, group: GroupId) -> bool {
-        self.regions.is_away(group)
     }
 
     /// The rights that a tenant's ledger has granted, and those whose sessions it has.
@@ -215,19 +215,20 @@ impl Ledgers {
         regions.dedup();
         let of_regions = regions.iter().copied().map(|region| async move {
             let directory = placement::directory_group(region);
-            let times = match self.regions.region_state(region).lost {
+            let query = Box::pin(self.router.query(directory, OutagesQuery(month), deadline));
+            let times = match (
+                self.unless_away(directory, query).await?,
+                self.regions.region_state(region).lost,
+            ) {
+                (Some(times), _) => times,
                 // A region records its outage only when it is back.
-                Some(lost) if self.is_away(directory) => {
+                (None, Some(lost)) => {
                     let time = lost.since.minus(LOSS_TIMEOUT)..self.node.clock.now();
                     Vec::from_iter(
                         (time.start < month.end() && month.start() < time.end).then_some(time),
                     )
                 }
-                _ => {
-                    self.router
-                        .query(directory, OutagesQuery(month), deadline)
-                        .await?
-                }
+                (None, None) => return Err(TryError::NotReady(NotReadyReason::Stale)),
             };
             let outage = move |time: Range<_>| Outage {
                 region,
@@ -294,6 +295,7 @@ impl Ledgers {
         tenant: TenantId,
         deadline: Instant,
     ) -> Result<GroupId, TryError> {
+        self.check_ledger(tenant, deadline).await?;
         with_present_tables(&self.node, deadline, || self.book_shards(tenant, deadline)).await
     }
 
@@ -303,16 +305,14 @@ impl Ledgers {
             Ok::<_, TryError>(shards.iter().any(|other| other.group == shard.group))
         };
         let (ledger, shards) = self.ledger_and_shards(tenant)?;
-        let booked = shards
-            .into_iter()
-            .filter(|shard| !self.is_away(shard.group))
-            .map(|shard| async move {
-                match self.book_shard(shard, tenant, deadline).await {
-                    // Its region has been removed meanwhile, and had nothing left to book.
-                    Err(_) if !is_asked(shard)? => Ok(()),
-                    end => end,
-                }
-            });
+        let booked = shards.into_iter().map(|shard| async move {
+            let book = Box::pin(self.book_shard(shard, tenant, deadline));
+            match self.unless_away(shard.group, book).await {
+                // Its region has been removed meanwhile, and had nothing left to book.
+                Err(_) if !is_asked(shard)? => Ok(None),
+                end => end,
+            }
+        });
         try_join_all(booked).await?;
         Ok(ledger)
     }

@@ -210,11 +210,12 @@ impl Grants {
         let (away, asked): (Vec<_>, Vec<_>) = shards
             .into_iter()
             .partition(|shard| self.ledgers.is_away(shard.group));
-        let queries = try_join_all(
-            asked
-                .iter()
-                .map(|shard| self.router.query(*shard, RightsQuery(tenant), deadline)),
-        );
+        let queries = try_join_all(asked.iter().copied().map(|shard| async move {
+            let query = Box::pin(self.router.query(shard, RightsQuery(tenant), deadline));
+            let rights = self.ledgers.unless_away(shard.group, query).await?;
+            // The next try counts the shard as away.
+            rights.ok_or(TryError::NotReady(NotReadyReason::Unreachable))
+        }));
         let (answers, (granted, settled)) =
             tokio::try_join!(queries, self.ledgers.granted_rights(tenant, deadline))?;
         let [away, asked] =

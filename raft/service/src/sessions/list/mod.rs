@@ -27,11 +27,13 @@ use std::sync::Arc;
 use futures::future::try_join_all;
 use interface::{Cursor, Failure, ListReply, ListRequest, ListedSession, RunPermit};
 use model::format::Format;
-use model::id::{GroupId, SessionId, Slot, TenantId};
+use model::id::{GroupId, RegionId, SessionId, Slot, TenantId};
 use model::limits::MAX_LIST;
+use model::meta::history;
 use model::placement::{ShardTable, founding_shard};
 use model::scope::KeyScope;
 use model::shard::{self, IndexToken, ShardHead};
+use model::tenant::replication::{ReplicationMode, SilentSuccessor};
 use tokio::time::Instant;
 
 use crate::core_parts::Core;
@@ -157,6 +159,31 @@ impl Lists {
         page.map_err(|error| error.into_failure(false))
     }
 
+    /// See [`interface::Sessions::partly_listed`].
+    pub(crate) fn partly_listed(&self, tenant: TenantId) -> Result<Vec<RegionId>, TryError> {
+        let map = self.regions.meta_state();
+        if !map.regions.keys().any(|region| map.is_lost(*region)) {
+            return Ok(Vec::new());
+        }
+        let links = self.node.links()?;
+        let serving = self.successors.serving_shards(&links, tenant)?;
+        let all = self.regions.shards_of(&links, tenant)?;
+        let mut left_out: Vec<_> = all.into_iter().filter_map(Shard::region).collect();
+        left_out.dedup();
+        left_out.retain(|region| serving.iter().all(|shard| shard.region() != Some(*region)));
+        let is_synchronous = self.node.tenant(tenant)?.is_some_and(|record| {
+            record.replication.mode == ReplicationMode::GeoSync
+                && record.replication.when_silent == SilentSuccessor::Stop
+        });
+        let changed = self
+            .node
+            .read_meta(|view| history::copies_changed(view, tenant))?;
+        if is_synchronous && left_out.len() == 1 && map.records.copies_confirmed >= Some(changed) {
+            left_out.clear();
+        }
+        Ok(left_out)
+    }
+
     async fn page(
         &self,
         request: &ListRequest,
@@ -174,9 +201,11 @@ impl Lists {
             .until_taken_over(&links, request.tenant, deadline)
             .await?;
         let groups = self.successors.serving_shards(&links, request.tenant)?;
-        let counts = groups
-            .iter()
-            .map(|shard| self.count(&links, *shard, request.tenant, deadline));
+        let counts = groups.iter().map(|shard| {
+            let count = Box::pin(self.count(&links, *shard, request.tenant, deadline));
+            self.regions
+                .unless_silent(&self.node, shard.region(), count)
+        });
         let counts = try_join_all(counts).await?;
         let counted = groups.into_iter().zip(counts).collect();
         // Since this format, every node answers the queries that a merge needs.

@@ -153,6 +153,10 @@ impl Lists {
         mut region: RegionId,
         deadline: Instant,
     ) -> Result<Option<Row>, TryError> {
+        let serving = |region| {
+            let successor = self.successors.successor_of(region, request.tenant)?;
+            Ok::<_, TryError>(successor.unwrap_or(region))
+        };
         loop {
             if self.regions.is_gone(region) {
                 let Some((home, _)) = self
@@ -164,6 +168,7 @@ impl Lists {
                 };
                 region = home;
             }
+            region = serving(region)?;
             let shard = Shard::of_session(links, session, region)?;
             match self
                 .location_of(request, session, shard.group, deadline)
@@ -184,7 +189,7 @@ impl Lists {
                 Location::Moved(away) => region = away.home,
                 // The session was not activated here. If its move did not happen, it still lives in its old region,
                 // which its birth region knows.
-                Location::Unknown if region == session.birth_region() => return Ok(None),
+                Location::Unknown if region == serving(session.birth_region())? => return Ok(None),
                 Location::Unknown => region = session.birth_region(),
             }
             time_left(deadline)?;

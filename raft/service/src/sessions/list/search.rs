@@ -194,8 +194,10 @@ impl Lists {
                     unusable: request.unusable,
                     after: cursor.after,
                 };
-                self.router
-                    .query_with(self, shard, SearchQuery(part, search), deadline)
+                let query = SearchQuery(part, search);
+                let found = Box::pin(self.router.query_with(self, shard, query, deadline));
+                self.regions
+                    .unless_silent(&self.node, shard.region(), found)
             });
             (cursor, try_join_all(parts).await.map(Found::merge))
         };

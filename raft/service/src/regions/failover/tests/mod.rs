@@ -25,6 +25,7 @@
 //! | `sink.rs` | invoices and marks for a usage sink, and the work for them |
 //! | `webhooks.rs` | tenants' endpoints: invoices and marks, new keys, turns |
 //! | `outages.rs` | a region that is down costs calls, and gives a credit by its share of the month |
+//! | `reports.rs` | lists, usage and the SLA while a region is lost |
 //! | `lists.rs` | sessions move while they are listed |
 //! | `continuity.rs` | a region is taken over while it has no power or is paused, and returns without links |
 //! | `expiry.rs` | a session with copies expires |
@@ -52,6 +53,7 @@ mod reads;
 mod records;
 mod refusals;
 mod removal;
+mod reports;
 mod session_limits;
 mod sharing_copies;
 mod sink;
