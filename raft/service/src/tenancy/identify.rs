@@ -21,7 +21,6 @@ use model::time::UnixMillis;
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
-use super::isolation::Isolation;
 use super::key_cache::RemoteKeyCache;
 use crate::core_parts::Core;
 use crate::error::{NotReadyReason, TryError};
@@ -172,7 +171,9 @@ pub(crate) struct Authenticator {
     pub(super) router: Arc<Router>,
     pub(super) regions: Arc<Regions>,
     pub(super) identities: Identities,
-    pub(super) isolation: Isolation,
+    pub(super) started: Instant,
+    /// Whether the node was cut off for too long, and its directory has not caught up since (`isolation.rs`).
+    pub(super) is_behind: AtomicBool,
     pub(super) remote_keys: RemoteKeyCache,
     /// Whether the node has asked the record groups for changes of keys since its start (`key_follower.rs`).
     pub(super) has_caught_up: AtomicBool,
@@ -185,7 +186,8 @@ impl Authenticator {
             router: Arc::clone(&core.router),
             regions: Arc::clone(&core.regions),
             identities: Identities::default(),
-            isolation: Isolation::new(),
+            started: Instant::now(),
+            is_behind: AtomicBool::new(false),
             remote_keys: RemoteKeyCache::default(),
             has_caught_up: AtomicBool::new(false),
         }

@@ -6,7 +6,7 @@
 //! - After that, it trusts its directory again only once that has caught up with the record groups.
 //! - An operator can lift the limit until the next contact. The audit log gets a record of that once it can be reached.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use model::date::format_date;
@@ -29,22 +29,6 @@ use crate::routing::deadline::deadline_in;
 
 /// How often the contact is stored within `auth_max_age`. A restart may shorten that time by one such interval.
 const CONTACTS_PER_MAX_AGE: u32 = 15;
-
-/// What a node knows of its own isolation.
-pub(super) struct Isolation {
-    started: Instant,
-    /// Whether the node was cut off for too long, and its directory has not caught up since.
-    is_behind: AtomicBool,
-}
-
-impl Isolation {
-    pub(super) fn new() -> Self {
-        Self {
-            started: Instant::now(),
-            is_behind: AtomicBool::new(false),
-        }
-    }
-}
 
 impl Authenticator {
     fn limits_isolation(&self) -> Result<bool, TryError> {
@@ -71,16 +55,14 @@ impl Authenticator {
         let age = match age {
             Some(age) => age,
             // The time since the start bounds the effect of a wall clock that was set back.
-            None => self
-                .stored_age(&contact)?
-                .max(self.isolation.started.elapsed()),
+            None => self.stored_age(&contact)?.max(self.started.elapsed()),
         };
         Ok(age > max_age && contact.lifted.is_none())
     }
 
     /// Whether this node may lack revocations or suspensions that are older than `auth_max_age`.
     pub(super) fn may_lack_revocations(&self) -> Result<bool, TryError> {
-        let is_behind = self.isolation.is_behind.load(Ordering::Relaxed);
+        let is_behind = self.is_behind.load(Ordering::Relaxed);
         Ok(self.is_cut_off()? || is_behind && self.contact()?.lifted.is_none())
     }
 }
@@ -107,7 +89,7 @@ impl ApiKeys {
         &self,
         stored: &mut Option<Instant>,
     ) -> Result<(), TryError> {
-        let is_behind = &self.authenticator.isolation.is_behind;
+        let is_behind = &self.authenticator.is_behind;
         if self.authenticator.is_cut_off()? {
             if !is_behind.swap(true, Ordering::Relaxed) {
                 tracing::warn!(
