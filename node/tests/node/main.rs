@@ -38,6 +38,7 @@ mod neighbors;
 mod notice;
 mod outage_locks;
 mod plan_copies;
+mod outage_access;
 mod recovery;
 mod region_loss;
 mod regions;

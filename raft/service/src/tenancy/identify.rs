@@ -5,6 +5,7 @@
 //! - What was found of a key is cached for [`CACHE_TTL`] at most, and not beyond a revocation or change of which this
 //!   node was notified.
 //! - A node that has not heard from a directory leader for `auth_max_age` accepts no key by its own copy.
+//!   `isolation.rs` has the same limit for a whole region.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -170,6 +171,9 @@ pub(crate) struct Authenticator {
     pub(super) router: Arc<Router>,
     pub(super) regions: Arc<Regions>,
     pub(super) identities: Identities,
+    pub(super) started: Instant,
+    /// Whether the node was cut off for too long, and its directory has not caught up since (`isolation.rs`).
+    pub(super) is_behind: AtomicBool,
     pub(super) remote_keys: RemoteKeyCache,
     /// Whether the node has asked the record groups for changes of keys since its start (`key_follower.rs`).
     pub(super) has_caught_up: AtomicBool,
@@ -182,6 +186,8 @@ impl Authenticator {
             router: Arc::clone(&core.router),
             regions: Arc::clone(&core.regions),
             identities: Identities::default(),
+            started: Instant::now(),
+            is_behind: AtomicBool::new(false),
             remote_keys: RemoteKeyCache::default(),
             has_caught_up: AtomicBool::new(false),
         }
@@ -288,7 +294,9 @@ impl Authenticator {
 
     fn look_up(&self, hash: &KeyHash) -> Result<Option<Arc<Access>>, TryError> {
         let age = self.directory_age()?;
-        if age.is_none_or(|age| age > self.node.config.auth_max_age) {
+        if age.is_none_or(|age| age > self.node.config.auth_max_age)
+            || self.may_lack_revocations()?
+        {
             return Err(TryError::NotReady(NotReadyReason::Stale));
         }
         let key = self.node.read_directory(|view| ApiKey::load(view, *hash))?;

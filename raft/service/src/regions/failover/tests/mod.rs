@@ -7,6 +7,7 @@
 //! | `cut_off.rs` | a region is cut off at any moment |
 //! | `successor.rs` | what a successor has, and a region that returns |
 //! | `versions.rs` | good versions after a takeover, and the whole history after the return |
+//! | `isolated_keys.rs` | for how long an isolated region accepts API keys |
 //! | `quorum.rs` | all regions are isolated |
 //! | `operator.rs` | a region is evacuated, filled again, and declared lost |
 //! | `moves.rs` | sessions with copies move |
@@ -26,6 +27,7 @@
 //! | `sink.rs` | invoices and marks for a usage sink, and the work for them |
 //! | `webhooks.rs` | tenants' endpoints: invoices and marks, new keys, turns |
 //! | `outages.rs` | a region that is down costs calls, and gives a credit by its share of the month |
+//! | `reports.rs` | lists, usage and the SLA while a region is lost |
 //! | `lists.rs` | sessions move while they are listed |
 //! | `continuity.rs` | a region is taken over while it has no power or is paused, and returns without links |
 //! | `giving_way.rs` | one shard of a region has no majority |
@@ -39,6 +41,7 @@ mod continuity;
 mod cut_off;
 mod expiry;
 mod giving_way;
+mod isolated_keys;
 mod leases;
 mod lists;
 mod locks;
@@ -55,6 +58,7 @@ mod reads;
 mod records;
 mod refusals;
 mod removal;
+mod reports;
 mod session_limits;
 mod sharing_copies;
 mod sink;
