@@ -27,6 +27,7 @@ use crate::admit::rate_limit::RateLimiter;
 use crate::admit::spending_cap::SpendingCaps;
 use crate::auth::{Authenticator, Identity, explain_ended_key};
 use crate::config::{LimitsConfig, Secrets};
+use crate::discovery::Discovery;
 use crate::error::{ApiError, Code};
 use crate::export::Signer;
 use crate::form_cache::FormCache;
@@ -83,6 +84,7 @@ pub(crate) struct App {
     pub(crate) connections: Arc<ConnectionLimit>,
     /// The value of `Alt-Svc` (RFC 7838), which tells clients on TCP that HTTP/3 is available.
     pub(crate) alt_svc: OnceLock<HeaderValue>,
+    pub(crate) discovery: Discovery,
     pub(crate) address_check: OnceLock<Arc<dyn AddressCheck>>,
     pub(crate) identity_provider: OnceLock<Arc<dyn IdentityProvider>>,
     /// The places of requests that sign in.
@@ -129,6 +131,7 @@ impl App {
             tasks,
             connections: ConnectionLimit::new(&limits),
             alt_svc: OnceLock::new(),
+            discovery: Discovery::default(),
             address_check: OnceLock::new(),
             identity_provider: OnceLock::new(),
             public_places: Arc::new(Semaphore::new(PUBLIC_PLACES)),

@@ -33,6 +33,7 @@ mod console;
 mod cors;
 mod credentials;
 mod discard;
+mod discovery;
 pub mod error;
 pub mod etag;
 mod export;
@@ -86,6 +87,7 @@ use tokio_util::task::TaskTracker;
 pub use crate::admin::{AdminHooks, AdminReply, AdminRequest, ByteStream};
 pub use crate::config::{GatewayConfig, LimitsConfig, Secrets, TlsConfig};
 pub use crate::credentials::{ClusterSecrets, Credentials};
+pub use crate::discovery::PublicUrl;
 pub use crate::export::{InvalidWebhookSecret, WebhookSigner, event_of};
 pub use crate::identity_provider::{IdentityProvider, SsoAttempt, SsoError};
 pub use crate::tls::TlsError;
@@ -163,6 +165,12 @@ impl Gateway {
             let app = App::new(config.limits, &secrets, sessions, tenancy, clock, metrics);
             let app = Arc::new(app);
             drop(secrets);
+            // Weak, because the node's hooks may hold parts of the gateway.
+            let node = Arc::downgrade(&hooks);
+            let check = move || node.upgrade().is_some_and(|node| node.unready().is_empty());
+            app.discovery
+                .readiness_check
+                .get_or_init(|| Box::new(check));
             let server = Server::new(Arc::clone(&app));
             let certificates = config.tls.map(Certificates::load).transpose()?;
             let tls = certificates
@@ -229,6 +237,11 @@ impl Gateway {
     /// Sets the check of new webhook endpoints' addresses, once. Before, their registration answers 503.
     pub fn set_address_check(&self, check: Arc<dyn webhooks::AddressCheck>) {
         self.app.address_check.get_or_init(|| check);
+    }
+
+    /// Sets the addresses that clients may discover, once.
+    pub fn set_public_urls(&self, urls: Vec<PublicUrl>) {
+        self.app.discovery.urls.get_or_init(|| urls);
     }
 
     /// The handle that replaces the secrets of the start.

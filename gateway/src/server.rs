@@ -37,10 +37,11 @@ use crate::error::{ApiError, Code};
 use crate::limits::ConnectionPermit;
 use crate::respond::{append_warning, empty};
 use crate::routes::{self, Action, ConsoleUse, Matched, Route};
-use crate::{cors, path, request_span};
+use crate::{cors, discovery, path, request_span};
 
 /// `X-Request-Id`.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+const READYZ: &str = "/readyz";
 /// Longest request id that is accepted from a client, in bytes.
 const MAX_REQUEST_ID: usize = 128;
 
@@ -91,7 +92,12 @@ impl Server {
         }
         let status = response.status();
         let took = started.elapsed();
-        let route = app.metrics.record_answer(matched.label, status, took);
+        // Probes are not counted: the 503 of a planned restart must not use up the error budget.
+        let route = if path == READYZ {
+            READYZ
+        } else {
+            app.metrics.record_answer(matched.label, status, took)
+        };
         request_span::describe(&mut span, route, status, refused);
         if status == StatusCode::INTERNAL_SERVER_ERROR {
             tracing::error!(request = %id, %method, route, "request failed");
@@ -171,6 +177,8 @@ impl Server {
         let (identity, mut admitted) = admit(&self.app, key.as_ref(), &parts, route).await?;
         let (caller, method) = (identity.clone(), parts.method.clone());
         let warnings = route.operation.query_warnings(parts.uri.query());
+        let endpoints =
+            (self.app.discovery).endpoints(&parts.headers, &caller, &*self.app.sessions);
         let permit = &admitted.permit;
         let carried_out = pin!(async {
             route.needs.check(&caller)?;
@@ -213,7 +221,7 @@ impl Server {
             &method,
             admitted.is_counted,
             admitted.daily_call.as_mut(),
-            outcome,
+            with_endpoints(outcome, endpoints),
         )
     }
 
@@ -312,6 +320,25 @@ fn with_rate_headers(
             Ok(response)
         }
         Err(error) => Err(error.with_headers(|headers| rate.add_headers(headers))),
+    }
+}
+
+/// Adds the cluster's public addresses to a response. An error has them too, because the client needs them most then.
+fn with_endpoints(
+    outcome: Result<Response, ApiError>,
+    endpoints: Option<HeaderValue>,
+) -> Result<Response, ApiError> {
+    let Some(endpoints) = endpoints else {
+        return outcome;
+    };
+    match outcome {
+        Ok(mut response) => {
+            response
+                .headers_mut()
+                .insert(discovery::ENDPOINTS, endpoints);
+            Ok(response)
+        }
+        Err(error) => Err(error.header(discovery::ENDPOINTS, endpoints)),
     }
 }
 

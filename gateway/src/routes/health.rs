@@ -1,10 +1,13 @@
 //! The routes that need no key: name and version, health, and the OpenAPI document.
 //!
-//! `/health` only says that this process answers. `/readyz` on the admin listener says whether another node would serve
-//! better.
+//! `/health` only says that this process answers. `/readyz` says whether another node would serve better. Only the
+//! admin listener gives the reasons.
+
+use std::sync::atomic::Ordering;
 
 use api::server::{Endpoints, Health, Root};
 use axum::response::{IntoResponse, Response};
+use http::StatusCode;
 use http::header::{self, HeaderValue};
 
 use super::openapi::DOCUMENT;
@@ -29,6 +32,16 @@ pub(super) fn health(app: &App) -> Response {
         uptime: app.started.elapsed().as_secs_f64(),
         active_browsers: 0,
     }))
+}
+
+pub(super) fn ready(app: &App) -> Response {
+    if !app.drain_announced.load(Ordering::SeqCst) && app.discovery.is_ready() {
+        return json_text(r#"{"ready":true,"reasons":[]}"#);
+    }
+    json_text((
+        StatusCode::SERVICE_UNAVAILABLE,
+        r#"{"ready":false,"reasons":[]}"#,
+    ))
 }
 
 pub(super) fn openapi(_app: &App) -> Response {

@@ -22,7 +22,7 @@
 //! | `edges` | all gateways, the nearest first |
 //! | `tenants` | the key's tenant: settings, keys, members, usage and invoices |
 //! | `webhooks` | the tenant's webhook endpoints and their deliveries |
-//! | `health` | `GET /`, `GET /health`, `GET /openapi.json`, without credentials |
+//! | `health` | `GET /`, `GET /health`, `GET /readyz`, `GET /openapi.json`, without credentials |
 //! | `table`, `admin` | the tables of the client listener and of the admin listener |
 //! | `route`, `operation` | no route: the parts of a row |
 //! | `openapi` | no route: generates the OpenAPI document from both tables |

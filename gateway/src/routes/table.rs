@@ -141,6 +141,8 @@ pub const ROUTES: &[Route] = rows! {
         root "Returns the server's name, version and main routes.".ok(json::<Root>);
     GET "/health" NO_KEY Direct Handler::Open(health::health),
         health "Shows that the process answers.".ok(json::<Health>);
+    GET "/readyz" NO_KEY Direct Handler::Open(health::ready),
+        readiness "Says whether clients should use this node, without the reasons.".ok(json::<api::admin::Readiness>);
     GET "/openapi.json" NO_KEY Direct Handler::Open(health::openapi),
         openapi "Returns the OpenAPI document.".ok(object);
 

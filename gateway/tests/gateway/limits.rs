@@ -239,6 +239,19 @@ async fn admin(setup: &Setup, method: Method, path: &str) -> crate::client::Repl
 }
 
 #[tokio::test]
+async fn the_client_listener_shows_readiness_without_the_reasons() {
+    let setup = Setup::new().await;
+    assert_eq!(get(setup.http(), "/readyz").await.status, 200);
+    setup.gateway.announce_drain();
+    assert_eq!(get(setup.http(), "/readyz").await.status, 503);
+    let sick = Setup::new().await;
+    sick.hooks.unready.lock().push("disk".to_owned());
+    let reply = get(sick.http(), "/readyz").await;
+    assert_eq!(reply.status, 503);
+    assert_eq!(reply.json(), json!({"ready": false, "reasons": []}));
+}
+
+#[tokio::test]
 async fn the_admin_listener_shows_the_state_of_the_node() {
     let setup = Setup::new().await;
     let get = async |path| admin(&setup, Method::GET, path).await;

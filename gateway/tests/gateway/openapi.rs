@@ -22,7 +22,8 @@ fn every_route_has_an_operation_with_an_id_of_its_own() {
     let ids: BTreeSet<_> = operations
         .map(|operation| operation["operationId"].as_str())
         .collect();
-    assert_eq!(ids.len(), ROUTES.len() + ADMIN_ROUTES.len());
+    // Both listeners have `/readyz`.
+    assert_eq!(ids.len(), ROUTES.len() + ADMIN_ROUTES.len() - 1);
 }
 
 #[test]

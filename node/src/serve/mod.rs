@@ -131,6 +131,7 @@ impl Node {
         )
         .await
         .map_err(gateway_problem)?;
+        gateway.set_public_urls(public_urls(config));
         let time = Arc::<ClusterClock>::clone(&clock);
         let watcher = Watcher::new(config, gateway.credentials(), time)?;
         let guard = AddressGuard::new(config.webhooks.clone());
@@ -356,6 +357,15 @@ fn gateway_config(config: &Config) -> GatewayConfig {
         public_port: config.advertise.http.as_deref().and_then(port_of),
         limits: config.gateway.clone(),
     }
+}
+
+fn public_urls(config: &Config) -> Vec<gateway::PublicUrl> {
+    let urls = config.public_url.all();
+    let urls = urls.map(|(region, url)| gateway::PublicUrl {
+        url: url.to_owned(),
+        region: region.map(str::to_owned),
+    });
+    urls.collect()
 }
 
 /// The port of a URL, or the default port of its scheme.

@@ -40,7 +40,15 @@ fn document() -> Value {
         paths[route.path][route.method.as_str().to_lowercase()] = generator.client_route(route);
     }
     for route in ADMIN_ROUTES {
-        paths[route.path][route.method.as_str().to_lowercase()] = generator.admin_route(route);
+        let mut described = generator.admin_route(route);
+        let operation = &mut paths[route.path][route.method.as_str().to_lowercase()];
+        // A route of both listeners is one operation with two servers.
+        if !operation.is_null()
+            && let Some(servers) = described["servers"].as_array_mut()
+        {
+            servers.push(json!({"url": "/", "description": "The client listener."}));
+        }
+        *operation = described;
     }
     let (mut components, mut used) = (generator.components, Map::new());
     let items = paths.as_object().into_iter().flat_map(Map::values);

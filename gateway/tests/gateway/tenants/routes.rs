@@ -12,6 +12,7 @@ use super::{SESSIONS, acme, ask, create, create_key, get, text};
 const WANTED: &str = "
 GET / -
 GET /health -
+GET /readyz -
 GET /openapi.json -
 GET /api/v2/sessions read sessions
 POST /api/v2/sessions write sessions

@@ -183,9 +183,30 @@ struct File<'a> {
     data: PathBuf,
     worker_threads: u8,
     listen: Listen,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    public_url: Option<PublicUrl>,
     cluster: Cluster,
     secrets: Secrets,
     log: Log<'a>,
+}
+
+#[derive(Serialize)]
+struct PublicUrl {
+    regions: BTreeMap<String, Vec<String>>,
+}
+
+/// With several regions, clients may discover the first nodes of each.
+fn public_url(layout: &Layout) -> Option<PublicUrl> {
+    let names = layout.regions();
+    let per_region = environment::config::MAX_PUBLIC_URLS / names.len();
+    let regions = names.iter().enumerate().map(|(region, name)| {
+        let nodes = layout.positions().filter(|node| !layout.is_added(*node));
+        let nodes = nodes.filter(|node| layout.region_of(*node) == region);
+        let urls = nodes.map(|node| format!("http://{}", layout.http(node)));
+        (name.clone(), urls.take(per_region).collect::<Vec<_>>())
+    });
+    let regions = regions.collect();
+    (names.len() > 1).then_some(PublicUrl { regions })
 }
 
 #[derive(Serialize)]
@@ -287,6 +308,7 @@ pub(super) fn write_config(
             admin: layout.admin(node).to_string(),
             peer: layout.peer(node).to_string(),
         },
+        public_url: public_url(layout),
         cluster: Cluster {
             name: NAME,
             rebuild: "auto",

@@ -21,6 +21,7 @@ mod cluster;
 mod overlay;
 #[cfg(test)]
 mod page;
+mod public_url;
 mod scale;
 mod sso;
 #[cfg(test)]
@@ -31,6 +32,7 @@ mod webhooks;
 pub use backup::{BackupConfig, Keep, Schedule};
 pub use cluster::{ClusterConfig, Join, Member, OtherRegion, Rebuild, Role};
 pub use overlay::Source;
+pub use public_url::{MAX_PUBLIC_URLS, PublicUrlConfig, PublicUrls};
 pub use scale::{KubernetesConfig, ProviderKind, ScaleConfig, Thousandths};
 pub use sso::SsoConfig;
 pub use traces::TracesConfig;
@@ -53,6 +55,10 @@ pub struct Config {
     /// Addresses at which others reach the node. Default: the addresses in `listen`.
     #[serde(default)]
     pub advertise: Advertise,
+    /// The [public addresses](../operate/public-addresses.md) that clients discover, at most 32. Set the same values on
+    /// all nodes. Default: clients use only the addresses that they are given.
+    #[serde(default)]
+    pub public_url: PublicUrlConfig,
     /// Protection of the admin listener.
     #[serde(default)]
     pub admin: AdminConfig,
@@ -347,6 +353,10 @@ impl Config {
             (
                 self.secrets.tls_certificate.is_some() == self.secrets.tls_key.is_some(),
                 "only one of secrets.tls_certificate and secrets.tls_key is set: set both or neither",
+            ),
+            (
+                self.public_url.fits_header(),
+                "public_url has more than 32 URLs or 2,048 bytes: list load balancers instead of nodes",
             ),
             (
                 self.sso.issuer.is_some() == self.sso.client_id.is_some(),

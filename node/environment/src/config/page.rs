@@ -114,6 +114,7 @@ fn structs() -> BTreeMap<String, Vec<Field>> {
         "src/config/mod.rs",
         "src/config/backup.rs",
         "src/config/cluster.rs",
+        "src/config/public_url.rs",
         "src/config/scale.rs",
         "src/config/sso.rs",
         "src/config/traces.rs",
