@@ -2,9 +2,11 @@
 
 mod authorities;
 mod cluster;
+mod endpoints;
 mod failures;
 mod http;
 mod proxy;
+mod race;
 mod report;
 
 pub use crate::authorities::{builder, public_authorities};

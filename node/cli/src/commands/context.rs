@@ -110,7 +110,10 @@ impl Context {
         let servers = self.servers(self.target.endpoint.as_deref(), "--endpoint", |node| {
             &node.http
         })?;
-        Ok(Http::new(servers, Some(key))?.counting(self.writes.clone()))
+        // All nodes of `pspd dev` are known, and equally near.
+        let discovers = self.target.endpoint.is_some() && !self.target.no_discovery;
+        let gateways = Http::new(servers, Some(key))?.for_gateways(discovers);
+        Ok(gateways.counting(self.writes.clone()))
     }
 
     /// The admin listeners, with the API key if there is one. Changes carry the operator's key, if there is one.

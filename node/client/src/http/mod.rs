@@ -3,6 +3,8 @@
 //! If a node cannot be reached, the next one is tried. A request that may have been carried out is repeated only if it
 //! has an `Idempotency-Key`, or if repeating it changes nothing.
 
+mod attempts;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -16,8 +18,10 @@ use secrecy::{ExposeSecret as _, SecretString};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::endpoints::Endpoints;
 use crate::failures::{no_answer, refusal};
 use crate::proxy::Proxy;
 
@@ -39,6 +43,8 @@ pub struct Http {
     client: Client,
     proxy: Proxy,
     servers: Vec<String>,
+    /// Set for gateways, and shared by all clones.
+    endpoints: Option<Arc<watch::Sender<Endpoints>>>,
     key: Option<SecretString>,
     /// Takes the place of `key` in requests that change something.
     key_for_changes: Option<SecretString>,
@@ -97,6 +103,16 @@ impl<'a> Call<'a> {
         self
     }
 
+    /// Marks a write as a retry after an unknown outcome.
+    fn strict(mut self) -> Self {
+        match self.headers.iter_mut().find(|(name, _)| *name == "prefer") {
+            Some((_, value)) if value.contains("handling=strict") => {}
+            Some((_, value)) => value.push_str(", handling=strict"),
+            None => self.headers.push(("prefer", "handling=strict".to_owned())),
+        }
+        self
+    }
+
     /// Sets a body of JSON.
     pub fn json(self, body: &impl Serialize) -> Self {
         let body = api::to_text(body).into_bytes();
@@ -124,6 +140,7 @@ impl Http {
             client,
             proxy,
             servers,
+            endpoints: None,
             key,
             key_for_changes: None,
             writes: Writes::default(),
@@ -153,7 +170,11 @@ impl Http {
 
     /// The same client for other servers.
     pub fn with_servers(self, servers: Vec<String>) -> Self {
-        Self { servers, ..self }
+        Self {
+            servers,
+            endpoints: None,
+            ..self
+        }
     }
 
     /// The servers.
@@ -197,59 +218,33 @@ impl Http {
     }
 
     /// Sends a write again after an unknown outcome, marked as a repetition.
-    async fn repeat(&self, mut call: Call<'_>, unknown: Problem) -> Result<Answer, Problem> {
-        match call.headers.iter_mut().find(|(name, _)| *name == "prefer") {
-            Some((_, value)) => value.push_str(", handling=strict"),
-            None => call.headers.push(("prefer", "handling=strict".to_owned())),
-        }
-        match self.exchange_from(1, &call, None).await {
+    async fn repeat(&self, call: Call<'_>, unknown: Problem) -> Result<Answer, Problem> {
+        match self.exchange_from(1, &call.strict(), None).await {
             // The first attempt may still have been applied.
             Err(problem) if problem.exit() == Exit::Unavailable => Err(unknown),
             ended => ended,
         }
     }
 
-    /// Tries each server once, beginning with the one at `first`. An error with `final_code` ends the tries.
-    async fn exchange_from(
-        &self,
-        first: usize,
-        call: &Call<'_>,
-        final_code: Option<&str>,
-    ) -> Result<Answer, Problem> {
-        let mut last = Problem::new(Exit::Unavailable, "no server was named");
-        let mut is_answer = false;
-        let servers = self.servers.iter().cycle().skip(first);
-        for server in servers.take(self.servers.len()) {
-            let (outcome, answered) = self.attempt(server, call).await;
-            match outcome {
-                Err(problem) if final_code.is_some_and(|code| problem.has_code(code)) => {
-                    return Err(problem);
-                }
-                // An error from a server is more useful than the silence of another one.
-                Err(problem) if problem.exit() == Exit::Unavailable => {
-                    if answered || !is_answer {
-                        last = problem;
-                    }
-                    is_answer |= answered;
-                }
-                ended => return ended,
-            }
-        }
-        if is_answer || last.advice().is_some() {
-            return Err(last);
-        }
-        Err(last.hint("is the cluster running? `pspd cluster status` shows which nodes are"))
-    }
-
-    /// Sends a request to one server. Returns the outcome, and whether the server answered.
-    async fn attempt(&self, server: &str, call: &Call<'_>) -> (Result<Answer, Problem>, bool) {
+    /// Counts a write before it is sent. [`Http::settle`] takes that back if it was not applied.
+    fn count_write(&self, call: &Call<'_>) {
         let writes = u64::from(!call.method.is_safe());
         self.writes.0.fetch_add(writes, Ordering::Relaxed);
-        let (outcome, answered) = match self.request(server, call).send().await {
-            Ok(response) => (read(response).await, true),
-            Err(error) => (Err(no_answer(server, &self.proxy, error)), false),
+    }
+
+    /// Reads the outcome of one attempt.
+    async fn settle(
+        &self,
+        server: &str,
+        call: &Call<'_>,
+        sent: reqwest::Result<Response>,
+    ) -> Result<Answer, Problem> {
+        let writes = u64::from(!call.method.is_safe());
+        let outcome = match sent {
+            Ok(response) => read(response).await,
+            Err(error) => Err(no_answer(server, &self.proxy, error)),
         };
-        let outcome = outcome.map_err(|problem| match problem.exit() {
+        outcome.map_err(|problem| match problem.exit() {
             // A read changes nothing, so another server may be asked.
             Exit::Unknown if writes == 0 => problem.with_exit(Exit::Unavailable),
             Exit::Unknown | Exit::Failed => problem,
@@ -257,8 +252,7 @@ impl Http {
                 self.writes.0.fetch_sub(writes, Ordering::Relaxed);
                 problem
             }
-        });
-        (outcome, answered)
+        })
     }
 
     /// [`Http::call`] for a request that may be repeated. It is sent again while no server answers or the outcome is
@@ -283,23 +277,6 @@ impl Http {
         }
     }
 
-    /// Streams the answer of the first server that serves the request.
-    pub async fn stream_any(&self, call: &Call<'_>) -> Result<Response, Problem> {
-        let mut last = Problem::new(Exit::Unavailable, "no server was named");
-        for server in &self.servers {
-            match tokio::time::timeout(REQUEST_TIMEOUT, self.stream(server, call)).await {
-                Ok(Err(problem)) if matches!(problem.exit(), Exit::Unavailable | Exit::Unknown) => {
-                    last = problem.with_exit(Exit::Unavailable);
-                }
-                Ok(ended) => return ended,
-                Err(_late) => {
-                    last = Problem::new(Exit::Unavailable, format!("no answer from {server}"));
-                }
-            }
-        }
-        Err(last)
-    }
-
     /// Sends a request to one server, and streams the answer.
     pub async fn stream(&self, server: &str, call: &Call<'_>) -> Result<Response, Problem> {
         let sent = self
@@ -307,6 +284,15 @@ impl Http {
             .timeout(STREAM_TIMEOUT)
             .send()
             .await;
+        self.open(server, sent).await
+    }
+
+    /// A successful response, whose body is not read yet.
+    async fn open(
+        &self,
+        server: &str,
+        sent: reqwest::Result<Response>,
+    ) -> Result<Response, Problem> {
         let response = sent
             .map_err(|error| no_answer(server, &self.proxy, error).with_exit(Exit::Unavailable))?;
         match response.status().is_success() {
@@ -320,8 +306,9 @@ impl Http {
 
     /// Sends a request to one server. Returns the body if it succeeds.
     pub async fn call_server(&self, server: &str, call: &Call<'_>) -> Result<Vec<u8>, Problem> {
-        let (outcome, _answered) = self.attempt(server, call).await;
-        Ok(outcome?.body)
+        self.count_write(call);
+        let sent = self.request(server, call).send().await;
+        Ok(self.settle(server, call, sent).await?.body)
     }
 
     /// Sends a request to one server. Returns the body for any status.
@@ -343,6 +330,9 @@ impl Http {
             .filter(|_| !call.method.is_safe());
         if let Some(key) = for_change.or(self.key.as_ref()) {
             request = request.bearer_auth(key.expose_secret());
+        }
+        if (self.endpoints.as_ref()).is_some_and(|endpoints| endpoints.borrow().wants_list()) {
+            request = request.header("psp-discover", "1");
         }
         for (name, value) in &call.headers {
             request = request.header(*name, value);

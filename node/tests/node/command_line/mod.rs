@@ -1,5 +1,6 @@
 //! The command line, used as people and scripts use it: each test runs `pspd` as a process in a home folder of its own.
 
+mod endpoints;
 mod folders;
 mod local;
 mod master_key;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::FalseyValueParser;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 
@@ -30,6 +31,9 @@ pub(crate) struct Target {
     /// URL of a node, as in `http://127.0.0.1:7300`. Several, with commas between them, are tried in order.
     #[arg(long, global = true, env = "PSP_ENDPOINT", value_name = "URL", help_heading = HEADING)]
     pub(crate) endpoint: Option<String>,
+    /// Use only the URLs of `--endpoint`, and none of the cluster's other public addresses.
+    #[arg(long, global = true, env = "PSP_NO_DISCOVERY", value_parser = FalseyValueParser::new(), help_heading = HEADING)]
+    pub(crate) no_discovery: bool,
     /// URL of a node's admin listener, as in `http://127.0.0.1:7400`, or several.
     #[arg(long, global = true, env = "PSP_ADMIN", value_name = "URL", help_heading = HEADING)]
     pub(crate) admin: Option<String>,

@@ -42,7 +42,6 @@ fn is_outage(problem: &Problem) -> bool {
 /// The nodes of a cluster. After a failure, all transfers begin with the next one.
 pub(super) struct Nodes<'a> {
     cluster: &'a Http,
-    first: Cell<usize>,
     /// Until then, nothing is repeated: the address may be wrong.
     has_answered: Cell<bool>,
 }
@@ -51,7 +50,6 @@ impl<'a> Nodes<'a> {
     pub(super) const fn new(cluster: &'a Http) -> Self {
         Self {
             cluster,
-            first: Cell::new(0),
             has_answered: Cell::new(false),
         }
     }
@@ -67,22 +65,14 @@ impl<'a> Nodes<'a> {
                 ended => return ended,
             }
         }
-        let (mut end, servers) = (None, self.cluster.servers());
+        let mut end = None;
         loop {
-            let first = self.first.get();
-            for place in (first..servers.len()).chain(0..first) {
-                let node = self
-                    .cluster
-                    .clone()
-                    .with_servers(vec![servers[place].clone()]);
-                let ended = request(&node).await;
-                // The time counts from the first failure, because one silent node takes longer.
-                let is_late =
-                    Instant::now() >= *end.get_or_insert_with(|| Instant::now() + RETRY_TIMEOUT);
-                if is_late || !matches!(&ended, Err(it) if is_outage(it) && !is_lasting(it)) {
-                    self.first.set(place);
-                    return ended;
-                }
+            let ended = request(self.cluster).await;
+            // The time counts from the first failure, because one silent node takes longer.
+            let is_late =
+                Instant::now() >= *end.get_or_insert_with(|| Instant::now() + RETRY_TIMEOUT);
+            if is_late || !matches!(&ended, Err(it) if is_outage(it) && !is_lasting(it)) {
+                return ended;
             }
             sleep(RETRY_INTERVAL).await;
         }
