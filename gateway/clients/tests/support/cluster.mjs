@@ -20,11 +20,11 @@ async function isFree(port) {
   return true;
 }
 
-/** A port from which those of three nodes are free. It is below the range that the kernel gives to clients. */
+/** A port from which those of nine nodes are free. It is below the range that the kernel gives to clients. */
 function freePort() {
   return until('ports are free', async () => {
     const port = 20_000 + Math.floor(Math.random() * 10_000);
-    const wanted = [0, 1, 2, 100, 101, 102, 200, 201, 202].map((offset) => isFree(port + offset));
+    const wanted = [0, 100, 200].flatMap((offset) => [...Array(9).keys()].map((node) => isFree(port + offset + node)));
     return (await Promise.all(wanted)).every(Boolean) && port;
   });
 }
