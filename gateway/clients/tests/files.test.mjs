@@ -181,7 +181,7 @@ for (const [program, other] of [['psp-edge', 'pspd'], ['pspd', 'psp-edge']]) des
     const env = await through(t, async (request, pass) => {
       if (request.method !== 'PUT' || ++puts > 6) return pass();
       if (puts === 1) return void (await pass());
-      return { status: 503, headers: { 'Retry-After': '0' }, body: '{"code": "unavailable", "error": "No leader"}' };
+      return { status: 503, headers: { 'Retry-After': '0' }, body: '{"code": "overloaded", "error": "Too busy"}' };
     });
     const folder = folderWith(t, numbered(1));
     mkdirSync(join(folder, '.psp-import.jsonl'));

@@ -245,11 +245,11 @@ test('a cluster without names is not taken for a missing session', async (t) => 
 });
 
 test('attempts end, and the error says whether the write may have been applied', async (t) => {
-  const busy = await node(t, refused(503, 'unavailable'));
+  const busy = await node(t, refused(503, 'overloaded'));
   const certain = await failure(client([busy]).save('shop', STATE));
-  assert.deepEqual([certain.code, certain.outcomeUnknown, busy.requests.length], ['unavailable', false, 5]);
+  assert.deepEqual([certain.code, certain.outcomeUnknown, busy.requests.length], ['overloaded', false, 5]);
   const unknown = await failure(client([await node(t, 'reset'), busy], { attempts: 2 }).save('shop', STATE));
-  assert.deepEqual([unknown.code, unknown.outcomeUnknown], ['unavailable', true]);
+  assert.deepEqual([unknown.code, unknown.outcomeUnknown], ['overloaded', true]);
   assert.match(unknown.stack, /may have been applied/);
   const down = await failure(client([await deadNode(t)], { attempts: 2 }).save('shop', STATE));
   assert.deepEqual([down.code, down.outcomeUnknown], ['unreachable', false]);

@@ -21,7 +21,7 @@ export type Rules = Record<string, keyof typeof KINDS | string[]>;
 export const OPTIONS = {
   'new PSP': {
     endpoint: 'a string or a list of strings', apiKey: 'a string', timeoutMs: 'a number', attempts: 'a number',
-    onWarning: 'a function', cacheBytes: 'a number',
+    onWarning: 'a function', cacheBytes: 'a number', discovery: 'true or false',
   },
   save: {
     ...UPDATE, createOnly: 'true or false', format: FORMATS, url: 'a string', origins: 'a list of strings',

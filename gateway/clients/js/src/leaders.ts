@@ -4,17 +4,17 @@ const MAX_SESSIONS = 4_096;
 /** A node may go on leading while it fails this client. Each new try would cost a timeout or a wait. */
 const AVOID_MS = 600_000;
 
-/** The leaders of sessions by name, each as its place in the list of nodes. */
+/** The leaders of sessions by name. */
 export class Leaders {
-  readonly #byName = new Map<string, number>();
-  readonly #avoidedUntil = new Map<number, number>();
+  readonly #byName = new Map<string, string>();
+  readonly #avoidedUntil = new Map<string, number>();
 
-  get(name: string): number | undefined {
+  get(name: string): string | undefined {
     return this.#byName.get(name);
   }
 
   /** Takes the leader that the answer to a write has named, or that there is none to follow. */
-  learn(name: string, node: number | undefined): void {
+  learn(name: string, node: string | undefined): void {
     this.#byName.delete(name);
     if (node === undefined || performance.now() < (this.#avoidedUntil.get(node) ?? 0)) return;
     this.#byName.set(name, node);
@@ -23,7 +23,7 @@ export class Leaders {
   }
 
   /** Forgets all sessions of a node that has failed, and does not learn it again for a while. */
-  avoid(node: number): void {
+  avoid(node: string): void {
     for (const [name, leader] of this.#byName) if (leader === node) this.#byName.delete(name);
     this.#avoidedUntil.set(node, performance.now() + AVOID_MS);
   }

@@ -1,5 +1,7 @@
 // Reaches a node, directly or through a proxy, and says why that has failed.
 
+import { get as httpGet } from 'node:http';
+import { get as httpsGet } from 'node:https';
 import { PROXY_LOGIN, PSPError } from './errors.js';
 import { TunnelError, fetchThrough, proxyFor } from './proxies.js';
 
@@ -17,6 +19,7 @@ const ADVICE: [RegExp, string][] = [
 ];
 /** The default limit of nginx. */
 const LARGE_BODY = 1024 * 1024;
+const PROBE_TIMEOUT_MS = 2_000;
 
 /** Clients share the connections through the proxy. */
 let shared: { proxy: string; fetch: ReturnType<typeof fetchThrough> } | undefined;
@@ -27,6 +30,19 @@ export async function reach(url: URL, init: RequestInit): Promise<Response> {
   if (!proxy) return fetch(url, { ...init, redirect: 'manual' });
   if (shared?.proxy !== proxy.href) shared = { proxy: proxy.href, fetch: fetchThrough(proxy) };
   return (await shared.fetch)(url, { ...init, redirect: 'manual' });
+}
+
+/** Asks a node's `/readyz`, without a key. */
+export async function isReady(node: string): Promise<boolean> {
+  const [url, signal] = [new URL(`${node}/readyz`), AbortSignal.timeout(PROBE_TIMEOUT_MS)];
+  if (proxyFor(url)) return (await reach(url, { method: 'HEAD', signal })).ok;
+  // With `fetch`, an address that drops packets would keep the process alive for 10 s, even after an abort.
+  return new Promise((resolve, reject) => {
+    const request = (url.protocol === 'https:' ? httpsGet : httpGet)(url, { agent: false, signal }, (response) => {
+      resolve(response.resume().statusCode === 200);
+    });
+    request.on('error', reject).on('socket', (socket) => socket.unref());
+  });
 }
 
 /** The error for a request without a whole answer. */

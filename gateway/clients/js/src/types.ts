@@ -69,8 +69,10 @@ export interface Options {
   apiKey?: string;
   /** The longest time for one attempt, and for one step in a browser. Default: 70,000. */
   timeoutMs?: number;
-  /** How often a request is sent at most. Default: the number of nodes plus 4. */
+  /** How often a request is sent at most. Default: the number of nodes plus 4, and more for 30 s in an outage. */
   attempts?: number;
+  /** Whether the client also uses the cluster's other public addresses. Default: yes, without `PSP_NO_DISCOVERY=1`. */
+  discovery?: boolean;
   /** The memory for loaded logins, which a node then sends only if they have changed. 0: none. Default: 32 MiB. */
   cacheBytes?: number;
   /** Takes each warning. Default: `process.emitWarning`, which prints it. */

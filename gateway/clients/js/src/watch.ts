@@ -2,14 +2,17 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
+import { isRetried } from './attempts.js';
 import type { WatchEvent, WatchOptions } from './catalog-types.js';
 import { PSPError, invalid, members, unexpected } from './errors.js';
 import { VERSION } from './history.js';
 import { unreachable } from './network.js';
-import { MAX_ANSWER_BYTES, type Request, type Transport, isRetried } from './transport.js';
+import { MAX_ANSWER_BYTES, type Request, type Transport } from './transport.js';
 
 /** A node sends a comment after 15 s of silence. */
 const SILENCE_MS = 45_000;
+/** How long each of several nodes has to accept a watch, in the first round. */
+const OPEN_MS = 2_000;
 /** How long a watch that has begun tries the nodes after it has lost one. */
 const PATIENCE_MS = 60_000;
 const PAUSE_MS = 500;
@@ -18,17 +21,27 @@ const EXPIRED_PAUSE_MS = 2_000;
 
 type Fields = Partial<Record<string, string>>;
 
+/** The number of a connection, and how many have failed since the last event. */
+interface Turn {
+  number: number;
+  failures: number;
+}
+
 /** The events of one connection. It ends with an error. */
-async function* eventsOf(transport: Transport, turn: number, request: Request, signal?: AbortSignal) {
-  const base = transport.nodeAt(turn);
+async function* eventsOf(transport: Transport, turn: Turn, request: Request, signal?: AbortSignal) {
+  const base = transport.nodeAt(turn.number);
   const node = new URL(base).origin;
   const silenceMs = Math.min(SILENCE_MS, transport.timeoutMs);
   const connection = new AbortController();
   const close = () => { connection.abort(); };
   const silence = setTimeout(close, silenceMs).unref();
+  const { length } = transport.endpoints.order;
+  const hurries = length > 1 && turn.failures < length && length < transport.attempts;
+  const opening = hurries ? setTimeout(close, OPEN_MS).unref() : undefined;
   signal?.addEventListener('abort', close);
   try {
     const { headers, status, body } = await transport.open(base, request, connection.signal);
+    clearTimeout(opening);
     if (!body || !headers.get('content-type')?.startsWith('text/event-stream')) throw unexpected(node, status);
     const decoder = new TextDecoder();
     let fields: Fields = {};
@@ -53,6 +66,7 @@ async function* eventsOf(transport: Transport, turn: number, request: Request, s
   } catch (failure) {
     throw unreachable(node, failure, silenceMs);
   } finally {
+    clearTimeout(opening);
     clearTimeout(silence);
     signal?.removeEventListener('abort', close);
     close();
@@ -90,10 +104,10 @@ export async function* watch(transport: Transport, name: string, options: WatchO
   const pause = (ms: number) => sleep(ms, undefined, { signal }).catch(() => undefined);
   let hasBegun = false;
   let lostAt: number | undefined;
-  for (let turn = 0; !signal?.aborted; turn++) {
+  for (const turn = { number: 0, failures: 0 }; !signal?.aborted; turn.number++) {
     try {
       for await (const fields of eventsOf(transport, turn, { method: 'GET', name, route: '/events', query }, signal)) {
-        [hasBegun, lostAt] = [true, undefined];
+        [hasBegun, lostAt, turn.failures] = [true, undefined, 0];
         if (fields.id) query.from = fields.id;
         const event = eventOf(name, fields);
         if (!event || !isNew(event)) continue;
@@ -115,8 +129,9 @@ export async function* watch(transport: Transport, name: string, options: WatchO
         await pause(EXPIRED_PAUSE_MS);
         continue;
       }
+      turn.failures++;
       lostAt ??= performance.now();
-      const isOver = hasBegun ? performance.now() - lostAt > PATIENCE_MS : turn + 1 >= transport.attempts;
+      const isOver = hasBegun ? performance.now() - lostAt > PATIENCE_MS : turn.failures >= transport.attempts;
       error.outcomeUnknown = false;
       if (isOver || !isRetried(error)) throw error;
       await pause(Math.max(PAUSE_MS * (0.5 + Math.random()), (error.retryAfter ?? 0) * 1000));

@@ -28,6 +28,9 @@ class Reply:
     status: int
     body: Any
     headers: dict[str, str] = field(default_factory=dict)
+    delay: float = 0
+    """The seconds before its head."""
+    body_delay: float = 0
 
 
 @dataclass(frozen=True)
@@ -67,10 +70,12 @@ class Handler(BaseHTTPRequestHandler):
         elif reply == "cut":
             self.wfile.write(b'HTTP/1.1 200 OK\r\nETag: "1.1"\r\nContent-Length: 99\r\n\r\n{"cook')
         elif isinstance(reply, Reply):
+            node.stopped.wait(reply.delay)
             self.send_response(reply.status)
             for name, value in reply.headers.items():
                 self.send_header(name, value)
             self.end_headers()
+            node.stopped.wait(reply.body_delay)
             self.wfile.write((reply.body if isinstance(reply.body, str) else json.dumps(reply.body)).encode())
 
     do_POST = do_PUT = do_DELETE = do_GET

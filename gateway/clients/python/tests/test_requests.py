@@ -245,11 +245,11 @@ def test_a_cluster_without_names_is_not_taken_for_a_missing_session(client: Make
 
 
 def test_attempts_end_and_say_whether_the_write_may_have_been_applied(client: MakeClient, node: MakeNode) -> None:
-    busy = node(refused(503, "unavailable"))
+    busy = node(refused(503, "overloaded"))
     certain = failure(client(busy).save, "shop", STATE)
-    assert (certain.code, certain.outcome_unknown, len(busy.requests)) == ("unavailable", False, 5)
+    assert (certain.code, certain.outcome_unknown, len(busy.requests)) == ("overloaded", False, 5)
     unknown = failure(client(node("reset"), busy, attempts=2).save, "shop", STATE)
-    assert (unknown.code, unknown.outcome_unknown) == ("unavailable", True)
+    assert (unknown.code, unknown.outcome_unknown) == ("overloaded", True)
     down = failure(client(node().stop(), attempts=2).save, "shop", STATE)
     assert (down.code, down.outcome_unknown) == ("unreachable", False)
 

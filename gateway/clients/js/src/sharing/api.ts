@@ -150,7 +150,7 @@ export class SessionApi {
   /** Loads the state without its sites. It does not wait for a cluster that fails. */
   async loadState(): Promise<StorageState> {
     const query = { format: 'playwright', version: this.connection.playwrightVersion(), ...WHOLE };
-    const answer = await this.#send({ method: 'GET', query, usesCache: true }, 0);
+    const answer = await this.#send({ method: 'GET', query, usesCache: true, failsFast: true }, 0);
     return { ...EMPTY_STATE, ...members(answer.text) };
   }
 

@@ -146,6 +146,7 @@ class Base:
         attempts: int | None = None,
         on_warning: Callable[[str], object] = _warn_at_caller,
         cache_bytes: int = CACHE_BYTES,
+        discovery: bool | None = None,
     ) -> None:
         """Makes a client of one cluster. It holds no connection that has to be closed.
 
@@ -153,12 +154,20 @@ class Base:
             endpoint: The address of a node, or several as a list or separated by commas. Default: `PSP_ENDPOINT`.
             api_key: Default: `PSP_API_KEY`.
             timeout: The seconds for one attempt, and for one step in a browser.
-            attempts: How often a request is sent at most. Default: the number of nodes plus 4.
+            attempts: How often a request is sent at most. Default: the number of nodes plus 4, and more for 30 s in
+                an outage.
             on_warning: Takes each warning. Default: `warnings.warn` with `PSPWarning`.
             cache_bytes: The memory for loaded logins, which a node then sends only if they have changed. 0: none.
+            discovery: Whether the client also uses the cluster's other public addresses. Default: yes, without
+                `PSP_NO_DISCOVERY=1`.
         """
         self._cluster = Cluster(
-            endpoint=endpoint, api_key=api_key, timeout=timeout, attempts=attempts, cache_bytes=cache_bytes
+            endpoint=endpoint,
+            api_key=api_key,
+            timeout=timeout,
+            attempts=attempts,
+            cache_bytes=cache_bytes,
+            discovery=discovery,
         )
         self._on_warning = on_warning
 

@@ -4,30 +4,26 @@ import threading
 import time
 from collections import OrderedDict
 
-import httpx
-
 _MAX_SESSIONS = 4096
 _AVOID_SECONDS = 600.0
 """A node may go on leading while it fails this client. Each new try would cost a timeout or a wait."""
 
 
 class Leaders:
-    """The leaders of sessions by name, each as its place in the list of nodes. Threads may share it."""
+    """The leaders of sessions by name. Threads may share it."""
 
-    def __init__(self, nodes: list[httpx.URL]) -> None:
-        self._nodes = nodes
-        self._by_name: OrderedDict[str, int] = OrderedDict()
-        self._avoided_until: dict[int, float] = {}
+    def __init__(self) -> None:
+        self._by_name: OrderedDict[str, str] = OrderedDict()
+        self._avoided_until: dict[str, float] = {}
         self._lock = threading.Lock()
 
-    def get(self, name: str) -> int | None:
+    def get(self, name: str) -> str | None:
         """The leader of a session, if it is known."""
         with self._lock:
             return self._by_name.get(name)
 
-    def learn(self, name: str, answered: int, header: str | None) -> None:
-        """Takes the `PSP-Leader` of a write. If that names no listed node, a known leader stays if it has answered."""
-        leader = None if header is None else self._find(header)
+    def learn(self, name: str, answered: str, leader: str | None) -> None:
+        """Takes the leader that a write's response has named. Without one, a known leader stays if it has answered."""
         with self._lock:
             if self._by_name.pop(name, None) == answered and leader is None:
                 leader = answered
@@ -36,15 +32,8 @@ class Leaders:
             if len(self._by_name) > _MAX_SESSIONS:
                 self._by_name.popitem(last=False)
 
-    def avoid(self, node: int) -> None:
+    def avoid(self, node: str) -> None:
         """Forgets all sessions of a node that has failed, and does not learn it again for a while."""
         with self._lock:
             self._by_name = OrderedDict((name, leader) for name, leader in self._by_name.items() if leader != node)
             self._avoided_until[node] = time.monotonic() + _AVOID_SECONDS
-
-    def _find(self, url: str) -> int | None:
-        """Only a node of the endpoint list is followed: the key goes nowhere else."""
-        try:
-            return self._nodes.index(httpx.URL(url.removesuffix("/")))
-        except (httpx.InvalidURL, ValueError):
-            return None

@@ -3,6 +3,7 @@
 import functools
 import os
 import re
+import socket
 import ssl
 from contextlib import suppress
 from importlib.util import find_spec
@@ -53,7 +54,8 @@ class Connection:
         url = httpx.URL(node)
         self._node = node
         self._proxy = proxy_for(url)
-        self._has_sent = False
+        self._has_sent = self._is_aborted = False
+        self._socket: socket.socket | None = None
         # Without TLS, no certificates are read: this context trusts none.
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         if url.scheme == "https":
@@ -73,8 +75,20 @@ class Connection:
 
     def trace(self, event: str, details: dict[str, Any]) -> None:
         """For httpx's extension `trace`. A failure's type does not tell whether it is of the tunnel or the request."""
+        if event.endswith(("connect_tcp.complete", "start_tls.complete")):
+            self._socket = details["return_value"].get_extra_info("socket")
+            if self._is_aborted:
+                self.abort()
         if event.endswith("send_request_headers.started") and details["request"].method != b"CONNECT":
             self._has_sent = True
+
+    def abort(self) -> None:
+        """Makes an attempt on another thread fail: now, or as soon as it has connected."""
+        self._is_aborted = True
+        if self._socket:
+            with suppress(OSError):
+                # The method of a TLS socket would also drop its TLS state, which the other thread uses.
+                socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
 
     async def trace_async(self, event: str, details: dict[str, Any]) -> None:
         self.trace(event, details)

@@ -1,30 +1,41 @@
-"""Decides which node gets the next attempt of a request, when, and when to give up. It sends nothing itself."""
+"""Decides which node gets the next attempt of a request, when, and when to give up. It sends nothing itself.
+
+If an attempt is silent, the next one begins beside it. An idempotency key makes that safe for a write.
+"""
 
 import hashlib
+import math
 import os
 import random
 import re
+import time
 import uuid
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-import httpx
-
 from ._cache import LoginCache
+from ._endpoints import Endpoints, base_of
 from ._errors import Answer, PSPError
 from ._leaders import Leaders
 
 TIMEOUT = 70.0
 """In seconds. The server may take 65 s for a write."""
 _FIRST_TIMEOUT = 15.0
-"""A node gives up on a small request after 10 s. One that is silent for longer hangs, so another one is asked."""
+"""A node gives up on a small request after 10 s. One that is silent for longer hangs."""
 _SMALL_BODY = 64 * 1024
+_RACE_DELAY = 1.0
+"""The silence after which another node is tried."""
+_UPLOAD_RATE = 125_000
+"""A body gets the time that it takes at 1 Mbit/s on top, so that two uploads do not compete."""
+_OUTAGE_PATIENCE = 30.0
+"""How long a request is retried once a node has reported an outage: twice the time of a region's failover."""
 _FIRST_BACKOFF = 0.25
 _MAX_DOUBLINGS = 4
 _MAX_RETRY_AFTER = 30
 """A longer `Retry-After` is left to the caller."""
 _RETRIED = {408, 429, 500, 502, 503, 504, 507}
 _MAYBE_APPLIED = {500, 502, 504}
+_NO_OUTAGE = {"unexpected_answer", "upgrading", "overloaded"}
 
 
 @dataclass(frozen=True)
@@ -50,26 +61,8 @@ class Request:
     """Only for a load in Playwright's form, in which the cache can read when the cookies expire."""
     advice: dict[str, str] = field(default_factory=dict)
     """Replaces the usual advice for these error codes."""
-
-
-def _parse_nodes(endpoint: str | Sequence[str]) -> list[httpx.URL]:
-    joined = endpoint if isinstance(endpoint, str) else ",".join(endpoint)
-    nodes = []
-    for number, entry in enumerate(filter(None, map(str.strip, joined.split(","))), 1):
-        try:
-            url = httpx.URL(entry.removesuffix("/"))
-        except httpx.InvalidURL:
-            url = httpx.URL()
-        has_more = url.userinfo or url.query or url.fragment or (url.port or 0) > 65535
-        if url.scheme not in ("http", "https") or not url.host or has_more:
-            # The entry is not shown, because it may hold a key.
-            raise PSPError(
-                f"Address {number} of PSP_ENDPOINT is invalid: write it as http://HOST:PORT or https://HOST."
-            )
-        nodes.append(url)
-    if not nodes:
-        raise PSPError("No endpoint: set PSP_ENDPOINT to the address of a node, such as http://127.0.0.1:7300.")
-    return list(dict.fromkeys(nodes))
+    fails_fast: bool = False
+    """Does not wait for the end of an outage."""
 
 
 class Cluster:
@@ -83,23 +76,34 @@ class Cluster:
         timeout: float,
         attempts: int | None,
         cache_bytes: int,
+        discovery: bool | None,
     ) -> None:
-        self.nodes = _parse_nodes(os.environ.get("PSP_ENDPOINT", "") if endpoint is None else endpoint)
+        if discovery is None:
+            discovery = os.environ.get("PSP_NO_DISCOVERY", "").lower() in ("", "0", "n", "no", "f", "false", "off")
+        if not isinstance(discovery, bool):
+            raise PSPError(f"discovery is {discovery!r}: use True or False.")
+        endpoint = os.environ.get("PSP_ENDPOINT", "") if endpoint is None else endpoint
+        self.endpoints = Endpoints(endpoint, discovers=discovery)
         self.key = (os.environ.get("PSP_API_KEY", "") if api_key is None else api_key).strip()
         if not re.fullmatch(r"[!-~]+", self.key):
             raise PSPError("The API key is missing, or has characters that no key has: set PSP_API_KEY.")
-        self.identity = hashlib.sha256(" ".join([self.key, *sorted(map(str, self.nodes))]).encode()).hexdigest()
+        self.identity = hashlib.sha256(" ".join([self.key, *sorted(self.endpoints.given)]).encode()).hexdigest()
         """The same for all clients with these nodes and this key."""
         self.timeout = timeout
         if not 0 < timeout <= 86_400:
             raise PSPError(f"timeout is {timeout}: use more than 0 and at most 86400 seconds.")
-        self.attempts = len(self.nodes) + 4 if attempts is None else attempts
+        self._attempts = attempts
+        self.is_patient = attempts is None
+        """Whether an outage allows more than `attempts`."""
         if self.attempts < 1:
             raise PSPError(f"attempts is {attempts}: use 1 or more.")
-        self.preferred = 0
-        """The node that answered last: the next request begins there."""
-        self.leaders = Leaders(self.nodes)
+        self.leaders = Leaders()
         self.cache = LoginCache(cache_bytes)
+
+    @property
+    def attempts(self) -> int:
+        """How often a request is sent at most."""
+        return len(self.endpoints.order) + 4 if self._attempts is None else self._attempts
 
 
 def is_retried(error: PSPError) -> bool:
@@ -109,105 +113,184 @@ def is_retried(error: PSPError) -> bool:
     return error.code in ("unreachable", "body_incomplete") or error.status in _RETRIED
 
 
+@dataclass(eq=False, repr=False)
+class Attempt:
+    """One try at one node."""
+
+    node: str
+    url: str
+    headers: dict[str, str]
+    timeout: float
+    is_repeat: bool
+    """Another attempt may have been applied, or may still arrive."""
+    is_following: bool
+    """It goes to the session's leader, which does not become the preferred node."""
+    is_responding: bool = False
+    """The sender sets it when the response has begun."""
+
+
 class Attempts:
-    """The attempts of one request. Send to `url`, pass the result to `judge`, and repeat while it returns a wait."""
+    """The attempts of one request. Send what `next` returns, `wait` for a result, and pass that to `judge`."""
 
     def __init__(self, cluster: Cluster, request: Request) -> None:
         self._cluster = cluster
         self._request = request
-        count, preferred = len(cluster.nodes), cluster.preferred
-        self._order = [(preferred + place) % count for place in range(count)]
-        # A known leader comes first, if another attempt can follow. It does not change the preferred node.
-        leader = cluster.leaders.get(request.name) if cluster.attempts > 1 else None
-        self._is_following = leader not in (None, preferred)
-        self._order.sort(key=lambda index: index != leader)
-        self._index = self._order[0]
-        self._number = 1
+        # A known leader comes first, if another attempt can follow.
+        self._leader = cluster.leaders.get(request.name) if cluster.attempts > 1 else None
         self._is_write = request.method != "GET"
+        self._is_lock_wait = (request.method, request.path) == ("POST", "/lock")
         self._key = (request.idempotency_key or str(uuid.uuid4())) if self._is_write else None
-        self._maybe_applied = False
-        self._was_sent = False
-        self._last_answered: PSPError | None = None
+        self._start = self._due_at = time.monotonic()
+        self._running: list[Attempt] = []
+        self._tried: dict[str, int] = {}
+        """The number of each node's last attempt."""
+        self._count = 0
+        self._again: Attempt | None = None
+        """An attempt that is sent again with other headers, without being counted."""
+        self._maybe_applied = self._was_sent = self._saw_outage = self._is_final = False
+        self._error: PSPError | None = None
         self._load = cluster.cache.begin(request.name, request.id, request.query) if request.uses_cache else None
 
     @property
-    def node(self) -> str:
-        """The node of this attempt, for messages: without a path, which may hold a key."""
-        url = self._cluster.nodes[self._index]
-        return f"{url.scheme}://{url.netloc.decode()}"
+    def wait(self) -> float | None:
+        """The seconds until `next` has something to do. None: not before a result."""
+        return None if self._due_at == math.inf else max(0, self._due_at - time.monotonic())
+
+    def next(self) -> Attempt | None:
+        """The attempt that begins now, if any. It raises when the request has failed."""
+        if self._again:
+            return self._begin(self._again.node, self._again.is_following)
+        is_due, may_go_on = self.wait == 0, self._may_go_on()
+        if self._error and ((self._is_final and is_due) if self._running else not may_go_on):
+            raise self._summed_up(self._error)
+        if not is_due:
+            return None
+        self._due_at = math.inf
+        order = self._cluster.endpoints.order
+        idle = [node for node in order if all(attempt.node != node for attempt in self._running)]
+        if not idle or not may_go_on or any(attempt.is_responding for attempt in self._running):
+            return None
+        node = min(idle, key=lambda node: self._tried.get(node, -1 if node == self._leader else 0))
+        self._tried[node] = self._count = self._count + 1
+        return self._begin(node, self._count == 1 and node != order[0])
+
+    def judge(self, attempt: Attempt, result: Answer | PSPError) -> Answer | None:
+        """Returns the answer if the request has succeeded with this result."""
+        cluster, request = self._cluster, self._request
+        if attempt not in self._running:
+            return None
+        earlier = self._running[: self._running.index(attempt)]
+        self._running.remove(attempt)
+        if request.method == "DELETE" and not request.path:
+            cluster.cache.forget(request.name)
+        if isinstance(result, Answer):
+            cluster.endpoints.learn(result.headers.get("psp-endpoints"))
+            if 200 <= result.status < 300 or (result.status == 304 and self._load and self._load.entry):
+                self._note_served(attempt, earlier)
+                return self._succeed(attempt, result)
+            result = self._refusal(result)
+        cluster.cache.note_refusal(request.name, result.status)
+        self._fail(attempt, result, earlier)
+        return None
 
     @property
-    def url(self) -> str:
-        """Where this attempt goes."""
-        session = self._request.id or f"@{self._request.name}"
-        below = self._request.path or self._request.route
-        return f"{self._cluster.nodes[self._index]}/api/v2" + (self._request.api or f"/sessions/{session}{below}")
+    def _is_uncertain(self) -> bool:
+        return self._maybe_applied or bool(self._running)
 
-    @property
-    def headers(self) -> dict[str, str]:
-        """The headers of this attempt. An idempotency key makes a write safe to repeat."""
-        headers = dict(self._request.headers)
+    def _may_go_on(self) -> bool:
+        waits = self._cluster.is_patient and self._saw_outage and not self._request.fails_fast
+        waits = waits and time.monotonic() - self._start < _OUTAGE_PATIENCE
+        return not self._is_final and (self._count < self._cluster.attempts or waits)
+
+    def _begin(self, node: str, is_following: bool) -> Attempt:
+        cluster, request = self._cluster, self._request
+        headers = request.headers | cluster.endpoints.headers
         if self._load and self._load.entry:
             headers["If-None-Match"] = self._load.entry.answer.headers["etag"]
         if self._key:
             headers["Idempotency-Key"] = self._key
-            if self._maybe_applied:
+            if self._is_uncertain:
                 headers["Prefer"] = ", ".join(filter(None, [headers.get("Prefer"), "handling=strict"]))
-        return headers
+        size = len(request.body or b"")
+        has_others = len(cluster.endpoints.order) > 1 and cluster.attempts > 1
+        hurries = has_others and size <= _SMALL_BODY and (self._count == 1 or self._is_lock_wait)
+        timeout = min(_FIRST_TIMEOUT, cluster.timeout) if hurries else cluster.timeout
+        route = request.api or f"/sessions/{request.id or '@' + request.name}{request.path or request.route}"
+        attempt = Attempt(node, f"{node}/api/v2{route}", headers, timeout, self._is_uncertain, is_following)
+        self._running.append(attempt)
+        self._again = None
+        # A wait for a lock is silent by design, and these two routes ignore an idempotency key.
+        is_safe = self._key and not self._is_lock_wait and request.route not in ("/keys", "/undelete")
+        # If many nodes are silent, the cluster is probably slow, and more attempts would add to its load.
+        delay = (_RACE_DELAY + size / _UPLOAD_RATE) * max(1, len(self._running) - 2)
+        self._due_at = time.monotonic() + delay if has_others and (is_safe or not self._is_write) else math.inf
+        return attempt
 
-    @property
-    def timeout(self) -> float:
-        """The seconds that this attempt may take."""
+    def _note_served(self, attempt: Attempt, overtaken: list[Attempt]) -> None:
+        for silent in overtaken:
+            self._avoid(silent.node)
+        # The first attempt went to the preferred node. A probe may have found a better one since.
+        if self._tried[attempt.node] != 1:
+            self._cluster.endpoints.prefer(attempt.node)
+
+    def _avoid(self, node: str) -> None:
+        self._cluster.leaders.avoid(node)
+        self._cluster.endpoints.demote(node)
+
+    def _succeed(self, attempt: Attempt, answer: Answer) -> Answer | None:
         cluster = self._cluster
-        can_hurry = len(cluster.nodes) > 1 and cluster.attempts > 1 and len(self._request.body or b"") <= _SMALL_BODY
-        return min(_FIRST_TIMEOUT, cluster.timeout) if can_hurry and self._number == 1 else cluster.timeout
+        is_skipped = "skip-unchanged" in answer.headers.get("preference-applied", "")
+        if is_skipped and not attempt.is_repeat and self._is_uncertain:
+            # A skipped write leaves its key unused, so another attempt could still undo a later write.
+            self._again, self._is_final = attempt, False
+            return None
+        if self._request.method == "PUT":
+            # Only a known address counts: the key goes nowhere else.
+            named = base_of(answer.headers.get("psp-leader", ""))
+            cluster.leaders.learn(self._request.name, attempt.node, named if named in cluster.endpoints.order else None)
+        whole = cluster.cache.finish(self._load, answer) if self._load else answer
+        if whole is None:
+            # The other attempts ask about the same outdated entry.
+            self._again, self._running = attempt, []
+        return whole
 
-    def judge(self, result: Answer | PSPError) -> Answer | float:
-        """Returns a success, or the seconds until the next attempt. Raises an error that is final."""
-        cache, load = self._cluster.cache, self._load
-        if self._request.method == "DELETE" and not self._request.path:
-            cache.forget(self._request.name)
-        if isinstance(result, Answer) and (
-            200 <= result.status < 300 or (result.status == 304 and load and load.entry)
-        ):
-            if not self._is_following:
-                self._cluster.preferred = self._index
-            if self._request.method == "PUT":
-                self._cluster.leaders.learn(self._request.name, self._index, result.headers.get("psp-leader"))
-            return (cache.finish(load, result) or 0.0) if load else result
-        error = self._refusal(result) if isinstance(result, Answer) else result
-        cache.note_refusal(self._request.name, error.status)
-        if self._key and not self._request.idempotency_key and error.code == "too_many_requests":
-            # The tenant may be at its limit of keys. A write can then go without one, unless it is a repetition.
-            if not self._is_following:
-                self._cluster.preferred = self._index
-            if not self._maybe_applied:
-                self._key = None
-                return 0.0
-        self._maybe_applied |= error.outcome_unknown or error.status in _MAYBE_APPLIED
-        if error.status is not None:
-            self._last_answered = error
+    def _fail(self, attempt: Attempt, error: PSPError, earlier: list[Attempt]) -> None:
         is_stranger = error.code == "unexpected_answer"
+        # The tenant may be at its limit of keys. A write can then go without one, unless it is a repetition.
+        may_lack_keys = self._key and not self._request.idempotency_key and error.code == "too_many_requests"
+        if (is_retried(error) or is_stranger) and not may_lack_keys:
+            self._avoid(attempt.node)
+        else:
+            self._note_served(attempt, earlier)
+        if may_lack_keys and not self._is_uncertain and not self._is_final:
+            self._key, self._again = None, attempt
+            return
+        self._maybe_applied |= error.outcome_unknown or error.status in _MAYBE_APPLIED
         # Unlike a node, a proxy also answers 503 after it has passed the request on.
         self._maybe_applied |= is_stranger and (error.status or 0) >= 500
         self._was_sent |= error.outcome_unknown or error.code != "unreachable"
-        is_final = not is_retried(error) and not (self._is_following and is_stranger)
-        if is_retried(error) or is_stranger:
-            self._cluster.leaders.avoid(self._index)
-        elif not self._is_following:
-            self._cluster.preferred = self._index
+        self._saw_outage |= error.status in (503, 504) and error.code not in _NO_OUTAGE
+        if self._is_final:
+            return
+        # What a node said tells more than the silence of another one.
+        if error.status is not None or self._error is None or self._error.status is None:
+            self._error = error
+        # An attempt that the client has added by itself must not fail the request for reasons of its own.
+        is_extra = earlier or attempt.is_following or attempt.node not in self._cluster.endpoints.given
+        is_excused = (is_extra and error.status != 407) if is_stranger else (earlier and error.status == 429)
         could_apply_twice = self._is_write and self._maybe_applied and not self._key
-        if is_final or could_apply_twice or self._number >= self._cluster.attempts:
-            # What a node said tells more than the silence of another one.
-            raise self._summed_up(self._last_answered or error)
-        count = len(self._cluster.nodes)
-        repeats = self._number - count
-        self._index = self._order[self._number % count]
-        self._number += 1
-        self._is_following = False
+        self._is_final = not (is_retried(error) or is_excused) or could_apply_twice
+        self._due_at = time.monotonic() + self._pause_after(error)
+
+    def _pause_after(self, error: PSPError) -> float:
+        if self._is_final:
+            # Another attempt of a write may be about to report that it was applied.
+            return _RACE_DELAY if self._is_write else 0.0
         if error.retry_after is not None:
-            return float(error.retry_after)
+            least = 0.0 if self._count < self._cluster.attempts else _FIRST_BACKOFF
+            return max(least, min(error.retry_after, _MAX_RETRY_AFTER))
         # A node that has not been asked yet is asked at once.
+        repeats = self._count - len(self._cluster.endpoints.order)
         return 0.0 if repeats < 0 else _FIRST_BACKOFF * 2.0 ** min(repeats, _MAX_DOUBLINGS) * random.uniform(0.5, 1)
 
     def _refusal(self, answer: Answer) -> PSPError:
@@ -222,10 +305,10 @@ class Attempts:
         )
 
     def _summed_up(self, error: PSPError) -> PSPError:
-        message, count = str(error), len(self._cluster.nodes)
-        error.outcome_unknown = self._maybe_applied and self._is_write
-        if self._number > 1:
-            message += f" Tried {self._number} times on {min(self._number, count)} of {count} nodes."
+        message, count = str(error), len(self._cluster.endpoints.order)
+        error.outcome_unknown = self._is_uncertain and self._is_write
+        if self._count > 1:
+            message += f" Tried {self._count} times on {len(self._tried)} of {count} nodes."
         if error.outcome_unknown:
             message += " The write may have been applied: read the session to find out."
         elif not self._was_sent:

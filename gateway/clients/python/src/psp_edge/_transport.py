@@ -5,15 +5,20 @@ Redirects are not followed: the key goes to named nodes only.
 """
 
 import asyncio
+import contextvars
 import ssl
+import threading
 import time
+from concurrent import futures
+from contextlib import suppress
 from typing import Any
 
 import httpx
 
+from ._endpoints import origin_of
 from ._errors import Answer, PSPError
 from ._network import Connection
-from ._retries import Attempts, Cluster, Request
+from ._retries import Attempt, Attempts, Cluster, Request
 
 MAX_ANSWER_BYTES = 256 * 1024 * 1024
 """A session has at most 50 MiB, and some forms are longer than the stored one."""
@@ -23,21 +28,23 @@ FAILURES = (httpx.HTTPError, asyncio.TimeoutError, ssl.SSLError)
 class _Exchange:
     """One attempt: its arguments for httpx, and the answer as it arrives."""
 
-    def __init__(self, cluster: Cluster, request: Request, attempts: Attempts) -> None:
-        self._node = attempts.node
-        self._connection = Connection(attempts.node, attempts.timeout)
+    def __init__(self, cluster: Cluster, request: Request, attempt: Attempt) -> None:
+        self.attempt = attempt
+        self._node = origin_of(attempt.node)
+        self.connection = Connection(self._node, attempt.timeout)
         self._body = bytearray()
-        self._end = time.monotonic() + attempts.timeout
-        self.timeout = attempts.timeout
+        self._end = time.monotonic() + attempt.timeout
+        self.timeout = attempt.timeout
         self.arguments: dict[str, Any] = {
             "method": request.method,
-            "url": attempts.url,
+            "url": attempt.url,
             "params": request.query,
-            "headers": {**attempts.headers, "Authorization": f"Bearer {cluster.key}"},
+            "headers": {**attempt.headers, "Authorization": f"Bearer {cluster.key}"},
             "content": request.body,
         }
 
     def receive(self, response: httpx.Response, chunk: bytes) -> None:
+        self.attempt.is_responding = True
         self._body += chunk
         if len(self._body) > MAX_ANSWER_BYTES:
             raise Answer(self._node, response.status_code, response.headers, b"").unexpected()
@@ -51,20 +58,38 @@ class _Exchange:
     def run(self) -> Answer | PSPError:
         try:
             with (
-                httpx.Client(**self._connection.settings) as http,
-                http.stream(**self.arguments, extensions={"trace": self._connection.trace}) as response,
+                httpx.Client(**self.connection.settings) as http,
+                http.stream(**self.arguments, extensions={"trace": self.connection.trace}) as response,
             ):
                 for chunk in response.iter_bytes():
                     self.receive(response, chunk)
                 return self.answer(response)
         except FAILURES as failure:
-            return self._connection.unreachable(failure, len(self.arguments["content"] or b""))
+            return self.connection.unreachable(failure, len(self.arguments["content"] or b""))
+
+    def start(self, *, in_thread: bool) -> futures.Future[Answer | PSPError]:
+        """Runs the attempt. Unlike that of an executor, its thread does not delay the end of the process."""
+        future: futures.Future[Answer | PSPError] = futures.Future()
+
+        def run() -> None:
+            try:
+                future.set_result(self.run())
+            except Exception as failure:
+                future.set_exception(failure)
+
+        if in_thread:
+            # No thread can start while the interpreter shuts down.
+            with suppress(RuntimeError):
+                threading.Thread(target=contextvars.copy_context().run, args=(run,), daemon=True).start()
+                return future
+        run()
+        return future
 
     async def run_async(self) -> Answer | PSPError:
         async def exchange() -> Answer:
             async with (
-                httpx.AsyncClient(**self._connection.settings) as http,
-                http.stream(**self.arguments, extensions={"trace": self._connection.trace_async}) as response,
+                httpx.AsyncClient(**self.connection.settings) as http,
+                http.stream(**self.arguments, extensions={"trace": self.connection.trace_async}) as response,
             ):
                 async for chunk in response.aiter_bytes():
                     self.receive(response, chunk)
@@ -73,24 +98,45 @@ class _Exchange:
         try:
             return await asyncio.wait_for(exchange(), self.timeout)
         except FAILURES as failure:
-            return self._connection.unreachable(failure, len(self.arguments["content"] or b""))
+            return self.connection.unreachable(failure, len(self.arguments["content"] or b""))
 
 
 def send(cluster: Cluster, request: Request) -> Answer:
     """Returns the first success, or raises the first final error, or the last one when the attempts are used up."""
     attempts = Attempts(cluster, request)
-    while True:
-        verdict = attempts.judge(_Exchange(cluster, request, attempts).run())
-        if isinstance(verdict, Answer):
-            return verdict
-        time.sleep(verdict)
+    running: dict[futures.Future[Answer | PSPError], _Exchange] = {}
+    try:
+        while True:
+            if attempt := attempts.next():
+                exchange = _Exchange(cluster, request, attempt)
+                running[exchange.start(in_thread=attempts.wait is not None)] = exchange
+            if not running:
+                time.sleep(attempts.wait or 0)
+            elif done := futures.wait(running, attempts.wait, futures.FIRST_COMPLETED).done:
+                ended = done.pop()
+                if answer := attempts.judge(running.pop(ended).attempt, ended.result()):
+                    return answer
+    finally:
+        for exchange in running.values():
+            exchange.connection.abort()
+        cluster.endpoints.probe()
 
 
 async def send_async(cluster: Cluster, request: Request) -> Answer:
     """As `send`, without blocking the event loop."""
     attempts = Attempts(cluster, request)
-    while True:
-        verdict = attempts.judge(await _Exchange(cluster, request, attempts).run_async())
-        if isinstance(verdict, Answer):
-            return verdict
-        await asyncio.sleep(verdict)
+    running: dict[asyncio.Task[Answer | PSPError], Attempt] = {}
+    try:
+        while True:
+            if attempt := attempts.next():
+                running[asyncio.create_task(_Exchange(cluster, request, attempt).run_async())] = attempt
+            if not running:
+                await asyncio.sleep(attempts.wait or 0)
+            elif done := (await asyncio.wait(running, timeout=attempts.wait, return_when=asyncio.FIRST_COMPLETED))[0]:
+                ended = done.pop()
+                if answer := attempts.judge(running.pop(ended), ended.result()):
+                    return answer
+    finally:
+        for task in running:
+            task.cancel()
+        cluster.endpoints.probe()

@@ -11,6 +11,7 @@ import httpx
 
 from ._base import check_name
 from ._catalog_types import WatchEvent
+from ._endpoints import origin_of
 from ._errors import Answer, PSPError
 from ._history import VERSION
 from ._network import Connection
@@ -20,6 +21,8 @@ from ._transport import FAILURES, MAX_ANSWER_BYTES
 
 _SILENCE = 45.0
 """A node sends a comment after 15 s of silence."""
+_OPEN = 2.0
+"""How long each of several nodes has to accept a watch, in the first round."""
 _PATIENCE = 60.0
 """How long a watch that has begun tries the nodes after it has lost one."""
 _PAUSE = 0.5
@@ -45,6 +48,8 @@ class Watch:
         self._last: dict[str, WatchEvent] = {}
         """Each new connection repeats the health and an expiry."""
         self._turn = 0
+        self._failures = 0
+        """The connections that have failed since the last event."""
         self._has_begun = False
         self._lost_at: float | None = None
         self._pause = 0.0
@@ -54,6 +59,7 @@ class Watch:
             connection, request = self._begin()
             try:
                 with httpx.Client(**connection.settings) as http, http.stream(**request) as response:
+                    self._open(response)
                     for chunk in response.iter_bytes():
                         yield from self._receive(response, chunk)
                         if self._must_leave(response):
@@ -70,6 +76,7 @@ class Watch:
             last: list[WatchEvent] = []
             try:
                 async with httpx.AsyncClient(**connection.settings) as http, http.stream(**request) as response:
+                    self._open(response)
                     async for chunk in response.aiter_bytes():
                         for event in self._receive(response, chunk):
                             yield event
@@ -89,18 +96,25 @@ class Watch:
 
     def _begin(self) -> tuple[Connection, dict[str, Any]]:
         cluster = self._cluster
-        node = cluster.nodes[(cluster.preferred + self._turn) % len(cluster.nodes)]
-        self._node = f"{node.scheme}://{node.netloc.decode()}"
+        order = cluster.endpoints.order
+        node = order[self._turn % len(order)]
+        hurries = max(1, self._failures) < len(order) < cluster.attempts
+        self._node = origin_of(node)
         self._silence = min(_SILENCE, cluster.timeout, self._left + 0.01)
         self._unread = bytearray()
         self._fields: dict[bytes, bytes] = {}
         self._pause = 0.0
-        return Connection(self._node, self._silence), {
+        return Connection(self._node, min(_OPEN, self._silence) if hurries else self._silence), {
             "method": "GET",
             "url": f"{node}/api/v2/sessions/@{self._name}/events",
             "params": self._query,
-            "headers": {"Authorization": f"Bearer {cluster.key}"},
+            "headers": {"Authorization": f"Bearer {cluster.key}"} | cluster.endpoints.headers,
         }
+
+    def _open(self, response: httpx.Response) -> None:
+        self._cluster.endpoints.learn(response.headers.get("psp-endpoints"))
+        # httpx reads this value again when the body begins.
+        response.request.extensions["timeout"]["read"] = self._silence
 
     def _must_leave(self, response: httpx.Response) -> bool:
         """A connection's timeout is fixed, so one that could outlast the watch by a second gives way to a new one."""
@@ -127,7 +141,7 @@ class Watch:
 
     def _event(self, response: httpx.Response) -> WatchEvent | None:
         fields, self._fields = self._fields, {}
-        self._has_begun, self._lost_at = True, None
+        self._has_begun, self._lost_at, self._failures = True, None, 0
         if position := fields.get(b"id", b"").decode(errors="replace"):
             self._query["from"] = position
         data = self._answer(response, fields.get(b"data", b"")).members()
@@ -169,6 +183,7 @@ class Watch:
             return self._if_new(WatchEvent("expired"))
         was_connected = self._has_begun and self._lost_at is None
         self._turn += 1
+        self._failures += 1
         self._lost_at = self._lost_at or time.monotonic()
         self._pause = max(_PAUSE * random.uniform(0.5, 1.5), error.retry_after or 0)
         waited = time.monotonic() - self._lost_at

@@ -148,7 +148,7 @@ class SessionApi:
         """Loads the state without its sites. It does not wait for a cluster that fails."""
         request = load_request(self.name, format="playwright", url=None, version=None)
         request = replace(request, query={**request.query, **WHOLE})
-        answer = await self.runtime.send(self.cluster, replace(request, id=self.id))
+        answer = await self.runtime.send(self.cluster, replace(request, id=self.id, fails_fast=True))
         try:
             return whole_state(json.loads(answer.body), answer)
         except ValueError:
