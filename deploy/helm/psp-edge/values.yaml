@@ -28,6 +28,11 @@ existingSecrets:
 # A secret with `tls.crt` and `tls.key`. With it, clients use HTTPS and HTTP/3.
 tlsSecret: ""
 
+# The addresses that clients discover, each a URL or a list: see docs/operate/public-addresses.md.
+publicUrl:
+  cluster: "" # As in https://psp.example.com.
+  regions: {} # By name, as in {eu: https://eu.psp.example.com}.
+
 # The nodes that store sessions: a StatefulSet.
 nodes:
   replicas: 3 # The least number: a lower one stops no node. Not used with autoscaling.provider "kubernetes".

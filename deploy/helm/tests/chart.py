@@ -46,6 +46,7 @@ COMBINATIONS: dict[str, Json] = {
     },
     # No value is the default here.
     "everything": {
+        "publicUrl": {"cluster": "https://psp.example", "regions": {"eu": ["https://a.example", "https://b.example"]}},
         "fullnameOverride": "a" * 40,
         "clusterDomain": "example.test",
         "image": {

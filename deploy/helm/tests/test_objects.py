@@ -75,6 +75,13 @@ def test_the_grace_period_is_longer_than_a_stop() -> None:
         assert grace > sum(int(limit.removesuffix("s")) for limit in stop.values())
 
 
+def test_nodes_and_edges_declare_the_public_addresses() -> None:
+    for file in ("node.toml", "edge.toml"):
+        config = tomllib.loads(one("everything", "ConfigMap")["data"][file])
+        assert config["public_url"] == COMBINATIONS["everything"]["publicUrl"]
+    assert "public_url" not in one("defaults", "ConfigMap")["data"]["node.toml"]
+
+
 def test_a_request_for_processors_is_what_a_node_may_use() -> None:
     assert tomllib.loads(one("everything", "ConfigMap")["data"]["node.toml"])["scale"]["cores"] == 1.5
 
@@ -155,7 +162,7 @@ def test_the_values_of_the_old_chart_can_be_reused(tmp_path: Path, values: Json)
     # `helm upgrade --reuse-values` replaces the chart's defaults with the values of the release.
     chart = shutil.copytree(CHART, tmp_path / "chart")
     defaults = yaml.safe_load((chart / "values.yaml").read_text())
-    for key in ("backup", "guards", "prometheusRule", "dashboards"):
+    for key in ("backup", "guards", "prometheusRule", "dashboards", "publicUrl"):
         del defaults[key]
     del defaults["serviceMonitor"]["cluster"]
     (chart / "values.yaml").write_text(json.dumps(defaults))

@@ -40,6 +40,11 @@
 {{- $_ := set $stop . (printf "%ds" (int (get $values.stop (printf "%sSeconds" .)))) -}}
 {{- end -}}
 {{- $table := dict "data" "/var/lib/pspd/data" "advertise" (dict "http" (include "psp-edge.url" .)) "admin" (dict "require_key" true) "cluster" $cluster "secrets" $secrets "stop" $stop -}}
+{{- range $key, $urls := $values.publicUrl -}}
+{{- if $urls -}}
+{{- $table = merge $table (dict "public_url" (dict $key (deepCopy $urls))) -}}
+{{- end -}}
+{{- end -}}
 
 {{- /* A node follows its limit of processors. Without one, it would take the whole machine for its own. */ -}}
 {{- $resources := $own.resources | default dict -}}
