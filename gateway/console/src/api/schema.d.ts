@@ -1813,6 +1813,7 @@ export interface components {
         BackupSummary: {
             bytes: number;
             cluster: string;
+            losses?: components["schemas"]["DataLoss"][];
             sessions: number;
             set: string;
             time: string;
@@ -1907,6 +1908,7 @@ export interface components {
         };
         ClusterStatus: {
             cluster: string;
+            data_losses?: components["schemas"]["DataLoss"][];
             format?: number;
             groups: components["schemas"]["GroupStatus"][];
             may_admit?: boolean;
@@ -1933,6 +1935,7 @@ export interface components {
         Comparison: {
             found: components["schemas"]["Difference"];
             hasNewerNamesake: boolean;
+            hasSpentToken?: boolean;
             name?: string | null;
             nameHolder?: string | null;
         };
@@ -2014,6 +2017,10 @@ export interface components {
             warnings?: string[];
         };
         Currency: "USD";
+        DataLoss: {
+            cause: string;
+            id: number;
+        };
         Database: {
             name?: string;
             objectStores?: components["schemas"]["ObjectStore"][];
@@ -2501,6 +2508,7 @@ export interface components {
         OperatorTenantInput: {
             alertsMicroDollars?: number[] | null;
             copies?: components["schemas"]["Copies"] | null;
+            copiesFollowPlan?: boolean | null;
             limits?: components["schemas"]["Limits"] | null;
             plan?: string | null;
             regions?: string[] | null;
@@ -2531,6 +2539,7 @@ export interface components {
         };
         Plan: {
             availabilityPpm?: number | null;
+            copies?: components["schemas"]["Copies"] | null;
             fee?: components["schemas"]["Fee"] | null;
             limits: components["schemas"]["Limits"];
             retention?: components["schemas"]["Retention"];
@@ -2984,6 +2993,7 @@ export interface components {
             goodCalls: number;
             goodPpm: number;
             missedCalls?: number;
+            missingRegions?: string[];
             month: string;
             outageMs?: number;
             outages?: components["schemas"]["Outage"][];
@@ -3137,6 +3147,7 @@ export interface components {
         Tenant: {
             alertsMicroDollars: number[];
             copies: components["schemas"]["Copies"];
+            copiesFollowPlan?: boolean;
             created: string;
             developers?: number | null;
             erased?: string | null;
@@ -3210,6 +3221,7 @@ export interface components {
         Usage: {
             days: components["schemas"]["UsageDay"][];
             from: string;
+            missingRegions?: string[];
             months: components["schemas"]["UsageMonth"][];
             to: string;
         };
