@@ -45,7 +45,7 @@ mod webhooks;
 pub fn main() -> ExitCode {
     let ended = cli::run(|command| match command {
         NodeCommand::Serve(args) => start::run(args),
-        NodeCommand::Recover(args) => recover::run(args),
+        NodeCommand::Recover(args) => recover::run(&args),
     });
     match ended {
         Ok(()) => ExitCode::SUCCESS,

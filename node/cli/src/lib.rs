@@ -72,7 +72,7 @@ enum Command {
     Usage(tenancy::UsageArgs),
     /// Show, export and verify audit logs.
     Audit(tenancy::AuditArgs),
-    /// After a majority of a region's nodes was lost for good: show what a surviving node has, and continue with it.
+    /// After a majority of the nodes was lost for good: show what the survivors have, and continue with it.
     Recover(RecoverArgs),
     /// Back up the cluster, verify backups, and restore them, as the operator.
     Backup(BackupArgs),

@@ -11,6 +11,9 @@ pub const REBUILD_FILE: &str = "rebuild";
 /// Marker file in the data folder, from `pspd recover` until the node has bound all names again.
 pub const RECOVERED_FILE: &str = "recovered";
 
+/// The same in a cluster of several regions, where the node serves meanwhile.
+pub const RECOVERED_REGIONS_FILE: &str = "recovered-regions";
+
 /// Tells supervisors and operators that this data folder is of no more use.
 ///
 /// # Errors

@@ -47,6 +47,7 @@ use crate::webhooks::{AddressGuard, WebhookSender};
 use crate::{cluster_id, join, rebuild, retained};
 
 mod groups;
+mod recovered;
 
 /// How long a node that stops waits for the receiver of its last spans.
 const LAST_SPANS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -166,6 +167,7 @@ impl Node {
             tasks.start("traces", exporter.clone().run());
         }
         start_deliveries(&mut tasks, config, &service, guard)?;
+        recovered::start_binding(&mut tasks, config, &service, &host);
         // Until then the node says that it starts, and no other one can join.
         if let Some(marker) = recovered {
             bind_all_names(&service, &marker).await?;

@@ -14,7 +14,7 @@ use super::{NodeFiles, decode, read, write};
 
 const DEPARTURES: &str = "departures";
 
-/// A replica that has moved away from this node.
+/// A replica that has moved away from this node, or whose group a recovery has begun again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Departure {
     /// The term and the node of the newest leadership that the replica knew of.
@@ -41,8 +41,7 @@ impl NodeFiles {
     /// # Errors
     /// When the file is damaged or cannot be read.
     pub(crate) fn departures(&self) -> io::Result<BTreeMap<GroupId, Departure>> {
-        let bytes = read(&*self.disk, DEPARTURES)?;
-        bytes.map_or_else(|| Ok(BTreeMap::new()), |bytes| decode(&bytes, DEPARTURES))
+        read_departures(&*self.disk)
     }
 
     /// Replaces what [`Self::departures`] returns. Blocks.
@@ -54,8 +53,22 @@ impl NodeFiles {
         departures: &BTreeMap<GroupId, Departure>,
     ) -> io::Result<()> {
         let _writing = self.writing.lock();
-        write(&*self.disk, DEPARTURES, &codec::encode(departures))
+        write_departures(&*self.disk, departures)
     }
+}
+
+/// [`NodeFiles::departures`] of a node that does not run.
+pub(crate) fn read_departures(disk: &dyn Disk) -> io::Result<BTreeMap<GroupId, Departure>> {
+    let bytes = read(disk, DEPARTURES)?;
+    bytes.map_or_else(|| Ok(BTreeMap::new()), |bytes| decode(&bytes, DEPARTURES))
+}
+
+/// [`NodeFiles::save_departures`] of a node that does not run.
+pub(crate) fn write_departures(
+    disk: &dyn Disk,
+    departures: &BTreeMap<GroupId, Departure>,
+) -> io::Result<()> {
+    write(disk, DEPARTURES, &codec::encode(departures))
 }
 
 /// Forgets all departures, for a node that gets a new id or gives up all other nodes. Blocks.

@@ -48,7 +48,9 @@ mod processes;
 mod refused_disk;
 mod small_file;
 
-pub(crate) use departures::{Departure, DepartureStage, forget_departures};
+pub(crate) use departures::{
+    Departure, DepartureStage, forget_departures, read_departures, write_departures,
+};
 use processes::Processes;
 pub(crate) use refused_disk::{lift_refusal, refusal_of};
 use small_file::decode;

@@ -11,6 +11,7 @@ mod groups;
 mod hashes;
 mod leases;
 mod messages;
+mod outage_splits;
 mod pipeline;
 mod rebuild;
 mod recovery;

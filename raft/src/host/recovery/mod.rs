@@ -1,11 +1,12 @@
-//! Lets one surviving node continue alone after a majority of its region's nodes is lost for good.
+//! Lets one surviving node continue alone after a majority of its region's nodes is lost for good. `together.rs` keeps
+//! all survivors of a cluster of several regions instead.
 //!
 //! This works on the folders of nodes that do not run. The node takes each group from the survivor that has the most of it.
 //! Each replica then gets one more log entry, which makes this node the group's only voter. The meta group also gets commands
 //! that remove all other nodes. At its next start, the node elects itself and commits everything in its logs. What a majority
 //! acknowledged without any survivor is lost.
 //!
-//! - Every released program can apply the new entries.
+//! - Every program that reads the cluster's format can apply the new entries.
 //! - The log shows which groups are done, so after an interruption another run does the rest. The meta group comes
 //!   last.
 //! - Removed nodes are refused from the beginning of the next start, because the node's own cluster map is changed too.
@@ -13,30 +14,36 @@
 //! This cannot tell whether the other nodes are really gone. If a majority of them runs, or is started again, both
 //! sides serve clients and write different histories.
 
+mod remainder;
 mod replica;
 mod splits;
+mod table;
+mod together;
 
-use std::collections::BTreeMap;
+pub use together::{Inventory, recover_together};
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bincode::{Decode, Encode};
 use model::format::Format;
 use model::id::{GroupId, NodeId, SessionId};
-use model::meta::{MetaCommand, MetaEntry, MetaState, NodeRole};
+use model::meta::{MetaState, NodeRole};
 use model::time::UnixMillis;
 use storage::db::StateConfig;
 use storage::log::{LogConfig, LogEngine, OpenError};
 
 use super::config::Engines;
-use crate::entries::GroupEntry;
 use crate::error::StartError;
 use crate::format::refuse_unreadable;
 use crate::node_files::{self, ClusterMap};
-use crate::types::EncodedEntry;
-use replica::{Found, examine, examine_meta};
+use remainder::{Remainder, regions_without, remaining_groups};
+use replica::{Found, Position, examine, examine_meta};
+use splits::Ancestor;
 
-/// Why a node cannot continue alone.
+/// Why a node cannot be recovered.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
     /// There is nothing to recover.
@@ -45,9 +52,27 @@ pub enum RecoveryError {
     /// The node is running.
     #[error("the node is still running")]
     Running,
-    /// More than one region.
-    #[error("the cluster has {0} regions; a recovery works for clusters of one region only")]
+    /// There are other regions, and the operator has not given them up.
+    #[error("the cluster has {0} regions")]
     ManyRegions(usize),
+    /// The regions that survived cannot take over from the others.
+    #[error("each surviving region was declared lost, or has not joined yet")]
+    NoSuccessor,
+    /// A region with survivors cannot serve one of its groups.
+    #[error("region `{0}` has lost the majority of {1}")]
+    BrokenRegion(String, GroupId),
+    /// The survivors need no recovery.
+    #[error("the survivors have a majority of the meta group and of their record groups")]
+    HasMajority,
+    /// It is not known whether a node has survived.
+    #[error("node {0} has no inventory, and is not named as lost")]
+    Unaccounted(NodeId),
+    /// The node itself is not among the survivors.
+    #[error("this is node {0}, which has no inventory, or is named as lost")]
+    NoSurvivor(NodeId),
+    /// The other survivors would plan with replicas that the node no longer has.
+    #[error("the node has run since its inventory was taken")]
+    Outdated,
     /// The node has no sessions.
     #[error("the node is an edge: it stores no sessions")]
     Edge,
@@ -58,7 +83,7 @@ pub enum RecoveryError {
     #[error("{0} cannot be used")]
     Survivor(PathBuf, #[source] Box<Self>),
     /// Another survivor is not one of this cluster.
-    #[error("node {0} of another folder belongs to another cluster")]
+    #[error("node {0} belongs to another cluster")]
     Foreign(NodeId),
     /// This node has continued without another survivor, and may have been written since.
     #[error("node {0} was given up already")]
@@ -83,7 +108,7 @@ pub enum RecoveryError {
 }
 
 /// What a node is, or was, in a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum ReplicaRole {
     /// It votes. It may lack entries that a majority of the others acknowledged.
     Voter,
@@ -93,10 +118,12 @@ pub enum ReplicaRole {
     Former,
     /// It has nothing of the group.
     Missing,
+    /// It has the shard's sessions in a replica from before the split that made the shard.
+    Parent,
 }
 
 /// The newest replica of a group among the survivors.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct ReplicaReport {
     /// Which group.
     pub group: GroupId,
@@ -122,13 +149,15 @@ pub struct ReplicaReport {
 pub struct RecoveryReport {
     /// The node.
     pub node: NodeId,
-    /// All groups of the cluster.
+    /// The groups that are recovered.
     pub replicas: Vec<ReplicaReport>,
     /// The shards that no survivor has, each with the first and the last id of a session that was born in it.
     pub lost_ids: Vec<(GroupId, [SessionId; 2])>,
     /// The names of the tenants whose ledger, audit log and webhooks no survivor has.
     pub lost_ledgers: Vec<String>,
-    /// The other nodes and their addresses.
+    /// The names of the regions that are declared lost. Their nodes are not in `others`.
+    pub lost_regions: Vec<String>,
+    /// The nodes that are removed, and their addresses.
     pub others: BTreeMap<NodeId, String>,
 }
 
@@ -140,6 +169,15 @@ impl RecoveryReport {
     }
 }
 
+/// What a node that continues alone may give up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GiveUp {
+    /// The other nodes of the cluster's only region.
+    Nodes,
+    /// Other regions, too.
+    Regions,
+}
+
 /// Examines the data of a node in `folder`, and that of `others` that have survived. With `accept_loss`, changes it so that the node continues alone. Blocks.
 ///
 /// # Errors
@@ -148,19 +186,16 @@ pub fn recover(
     folder: &Path,
     others: &[PathBuf],
     state: StateConfig,
+    give_up: GiveUp,
     accept_loss: bool,
 ) -> Result<RecoveryReport, RecoveryError> {
-    let open = |folder: &Path| {
-        if !folder.join("node").is_dir() || !folder.join("log").is_dir() {
-            return Err(RecoveryError::NoData);
-        }
-        Survivor::open(Engines::in_folder(folder, state)?, LogConfig::default())
-    };
+    let open = |folder: &Path| Survivor::in_folder(folder, state);
     let own = open(folder)?;
     let others = others.iter().map(|other| {
         open(other).map_err(|error| RecoveryError::Survivor(other.clone(), Box::new(error)))
     });
-    recover_from(own, &others.collect::<Result<Vec<_>, _>>()?, accept_loss)
+    let others = others.collect::<Result<Vec<_>, _>>()?;
+    own.close_after(|own| survey(own, &others, give_up, accept_loss))
 }
 
 /// The open disks of a node.
@@ -171,6 +206,25 @@ pub(crate) struct Survivor {
 }
 
 impl Survivor {
+    fn in_folder(folder: &Path, state: StateConfig) -> Result<Self, RecoveryError> {
+        if !folder.join("node").is_dir() || !folder.join("log").is_dir() {
+            return Err(RecoveryError::NoData);
+        }
+        Self::open(Engines::in_folder(folder, state)?, LogConfig::default())
+    }
+
+    /// Closes the log also after an error, so that what was written stays.
+    fn close_after<T>(
+        self,
+        work: impl FnOnce(&Self) -> Result<T, RecoveryError>,
+    ) -> Result<T, RecoveryError> {
+        let done = work(&self);
+        let closed = self.log.close();
+        let done = done?;
+        closed?;
+        Ok(done)
+    }
+
     pub(crate) fn open(engines: Engines, sizes: LogConfig) -> Result<Self, RecoveryError> {
         refuse_unreadable(&*engines.own, Format::NEWEST)?;
         let (log, _) =
@@ -184,17 +238,13 @@ impl Survivor {
 }
 
 /// Like [`recover`], on open disks.
+#[cfg(any(test, feature = "testing"))]
 pub(crate) fn recover_from(
     own: Survivor,
     others: &[Survivor],
     accept_loss: bool,
 ) -> Result<RecoveryReport, RecoveryError> {
-    let report = survey(&own, others, accept_loss);
-    // Also after an error, so that what was written stays.
-    let closed = own.log.close();
-    let report = report?;
-    closed?;
-    Ok(report)
+    own.close_after(|own| survey(own, others, GiveUp::Nodes, accept_loss))
 }
 
 /// The replica that an election would choose: it has every acknowledged entry that any of them has. Of equal ones, the own.
@@ -236,19 +286,9 @@ fn check_others(own: &Survivor, others: &[Survivor]) -> Result<(), RecoveryError
     Ok(())
 }
 
-fn check_recoverable(meta: &MetaState, me: NodeId) -> Result<(), RecoveryError> {
+fn check_member(meta: &MetaState, me: NodeId) -> Result<(), RecoveryError> {
     if !meta.is_bootstrapped() {
         return Err(RecoveryError::NoData);
-    }
-    // A region that waits for its first nodes has no groups.
-    if meta
-        .replicas
-        .keys()
-        .filter(|group| group.is_directory())
-        .count()
-        > 1
-    {
-        return Err(RecoveryError::ManyRegions(meta.regions.len()));
     }
     match meta.nodes.get(&me) {
         None => Err(RecoveryError::Removed(me)),
@@ -257,123 +297,93 @@ fn check_recoverable(meta: &MetaState, me: NodeId) -> Result<(), RecoveryError> 
     }
 }
 
-/// Examines all groups. With `accept_loss`, makes `own` the only member of each.
+/// Examines all groups that remain. With `accept_loss`, makes `own` the only member of each.
 fn survey(
     own: &Survivor,
     others: &[Survivor],
+    give_up: GiveUp,
     accept_loss: bool,
 ) -> Result<RecoveryReport, RecoveryError> {
     check_others(own, others)?;
-    let (me, engines) = (own.map.node, &own.engines);
+    let (me, alone) = (own.map.node, BTreeSet::from([own.map.node]));
     let mut meta_found = newest(own, others, GroupId::Meta)?;
-    let mut cluster = examine_meta(&mut meta_found, &[])?;
-    check_recoverable(&cluster.meta, me)?;
-    let examine_all = |meta: &MetaState| {
-        let groups = meta
-            .replicas
-            .keys()
-            .filter(|group| **group != GroupId::Meta);
-        groups
-            .map(|group| newest(own, others, *group))
-            .collect::<Result<Vec<_>, _>>()
-    };
-    let mut all = examine_all(&cluster.meta)?;
-    let missed = splits::missed_by_meta(&cluster.meta, &all);
-    if !missed.is_empty() {
-        cluster = examine_meta(&mut meta_found, &missed)?;
-        all = examine_all(&cluster.meta)?;
+    let before = examine_meta(&mut meta_found, &[])?.meta;
+    check_member(&before, me)?;
+    let lost_regions = regions_without(&before, &alone);
+    if !lost_regions.is_empty() && give_up != GiveUp::Regions {
+        return Err(RecoveryError::ManyRegions(before.regions.len()));
     }
-    let replica::Cluster {
+    let missed = table::missed_by_meta(&before, before.nodes[&me].region, own, others)?;
+    let cluster = examine_meta(&mut meta_found, &missed)?;
+    let meta = &cluster.meta;
+    let groups = remaining_groups(meta, &lost_regions);
+    let remainder = Remainder::new(
         meta,
-        format,
-        ledgers,
-    } = cluster;
-    splits::check_slots(&meta, &all)?;
-    let unborn = splits::take_unborn(&meta, &mut all);
-    let replicas: Vec<_> = [&meta_found]
-        .into_iter()
-        .chain(&all)
-        .map(Found::report)
-        .collect();
-    let lost = || {
-        replicas
-            .iter()
-            .filter(|replica| replica.role == ReplicaRole::Missing)
-            .map(|replica| replica.group)
-    };
-    let ids = |group: GroupId| {
-        let GroupId::Shard(region, shard) = group else {
-            return None;
-        };
-        let slots = meta.regions.get(&region)?.table().slots(shard);
-        (slots.width() > 0).then(|| (group, slots.ids(region)))
-    };
-    let given_up = meta.nodes.iter().filter(|(node, _)| **node != me);
-    let report = RecoveryReport {
-        node: me,
-        lost_ids: lost().filter_map(ids).collect(),
-        lost_ledgers: ledgers
-            .into_iter()
-            .filter(|(_, group)| lost().any(|lost| lost == *group))
-            .map(|(name, _)| name)
-            .collect(),
-        replicas,
-        others: given_up
-            .map(|(node, record)| (*node, record.address.peer.clone()))
-            .collect(),
-    };
-    if accept_loss {
-        for found in all.into_iter().filter(|found| !found.is_alone(me)) {
-            let found = splits::seed_if_missing(&meta, found.bring_to(own)?)?;
-            if let Some((_, child)) = unborn.filter(|(parent, _)| *parent == found.group)
-                && splits::fork(&found, child)?
-            {
-                examine(own, child)?.make_alone(me, None)?;
-            }
-            found.make_alone(me, None)?;
+        &alone,
+        &groups.iter().map(|group| (*group, me)).collect(),
+    )?;
+    let survivors: Vec<_> = [own].into_iter().chain(others).collect();
+    let mut report = remainder.report(me, vec![meta_found.report()]);
+    let (mut all, mut unborn) = (Vec::new(), Vec::new());
+    for group in groups.into_iter().filter(|group| *group != GroupId::Meta) {
+        let found = newest(own, others, group)?;
+        splits::check_slots(meta, &found)?;
+        if found.last.is_none()
+            && let Some(ancestor) = Ancestor::of(meta, group, &survivors)?
+        {
+            report.replicas.push(ancestor.report(group));
+            unborn.push((group, ancestor));
+        } else {
+            report.replicas.push(found.report());
+            all.push(found);
         }
-        if !meta_found.is_alone(me) || !report.others.is_empty() {
-            meta_found
-                .bring_to(own)?
-                .make_alone(me, Some(remove_others(&meta, me, missed)))?;
-        }
-        let meta = without_others(meta, me);
-        node_files::write_map(&*engines.own, &ClusterMap { node: me, meta }, format)?;
-        // A peer may have refused this disk. All peers are given up, so that does not count any more.
-        node_files::lift_refusal(&*engines.own)?;
-        // A group that had moved away begins anew, and would never reach the index of its departure.
-        node_files::forget_departures(&*engines.own)?;
     }
+    add_losses(&mut report, &cluster);
+    if !accept_loss {
+        return Ok(report);
+    }
+    // Before any ancestor is narrowed, or replaced by a newer replica.
+    for (group, ancestor) in unborn {
+        all.push(ancestor.fork(group)?);
+    }
+    for found in all {
+        let found = splits::narrow(meta, splits::seed_if_missing(meta, found.bring_to(own)?)?)?;
+        if !found.is_alone(me) {
+            found.make_alone(me, None, Position::default())?;
+        }
+    }
+    if !meta_found.is_alone(me) || !report.others.is_empty() || !missed.is_empty() {
+        let entry = remainder.entry(missed, cluster.format);
+        meta_found
+            .bring_to(own)?
+            .make_alone(me, Some(entry), Position::default())?;
+    }
+    remainder.save_map(own, cluster.format)?;
+    // A peer may have refused this disk. All peers are given up, so that does not count any more.
+    node_files::lift_refusal(&*own.engines.own)?;
+    // A group that had moved away begins anew, and would never reach the index of its departure.
+    node_files::forget_departures(&*own.engines.own)?;
     Ok(report)
 }
 
-/// The entry of the meta group that removes all other nodes.
-fn remove_others(meta: &MetaState, me: NodeId, first: Vec<MetaCommand>) -> EncodedEntry {
-    let place = meta.replicas.keys().map(|group| MetaCommand::SetReplicas {
-        group: *group,
-        replicas: vec![me],
-    });
-    let others = meta.nodes.keys().filter(|node| **node != me);
-    let remove = others.flat_map(|&node| {
-        // Only a node that is leaving can be removed.
-        [MetaCommand::Leave { node }, MetaCommand::Remove { node }]
-    });
-    let entry = MetaEntry {
-        // If the group's format is newer, that one applies.
-        apply_version: Format::OLDEST.apply_version(),
-        log_time: meta.log_time,
-        commands: first.into_iter().chain(place).chain(remove).collect(),
+/// Adds the sessions and ledgers of the groups that no survivor has.
+fn add_losses(report: &mut RecoveryReport, cluster: &replica::Cluster) {
+    let missing = report
+        .replicas
+        .iter()
+        .filter(|replica| replica.role == ReplicaRole::Missing);
+    let lost: Vec<_> = missing.map(|replica| replica.group).collect();
+    let ids = |&group: &GroupId| {
+        let GroupId::Shard(region, shard) = group else {
+            return None;
+        };
+        let slots = cluster.meta.regions.get(&region)?.table().slots(shard);
+        (slots.width() > 0).then(|| (group, slots.ids(region)))
     };
-    GroupEntry::Meta(entry).encode()
-}
-
-/// The state that [`remove_others`] leads to.
-fn without_others(mut meta: MetaState, me: NodeId) -> MetaState {
-    let others: Vec<NodeId> = meta.nodes.keys().copied().filter(|it| *it != me).collect();
-    meta.nodes.retain(|node, _| *node == me);
-    meta.removed.extend(others);
-    for replicas in meta.replicas.values_mut() {
-        *replicas = vec![me];
-    }
-    meta
+    report.lost_ids = lost.iter().filter_map(ids).collect();
+    let ledgers = cluster
+        .ledgers
+        .iter()
+        .filter(|(_, group)| lost.contains(group));
+    report.lost_ledgers = ledgers.map(|(name, _)| name.clone()).collect();
 }

@@ -9,7 +9,7 @@ use model::format::Format;
 use model::id::{GroupId, NodeId};
 use model::meta::records::RecordPlace;
 use model::meta::{self, MetaCommand, MetaEntry, MetaState, RegionRecord, tenants};
-use model::placement::{self, SlotRange};
+use model::placement::{self, SlotRange, Split};
 use model::shard::split::SplitStep;
 use model::shard::{Command, ShardHead};
 use model::state::StateError;
@@ -27,23 +27,53 @@ const READ_BYTES: usize = 1 << 20;
 /// How long the disk may take for one change of the log.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The least term and index at which a log ends once its group has begun again.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Position {
+    pub(super) term: u64,
+    pub(super) index: u64,
+}
+
+/// An entry that divides a shard.
+pub(super) struct Division {
+    pub(super) split: Split,
+    pub(super) index: u64,
+    pub(super) log_time: UnixMillis,
+}
+
 /// What the disk has of one group.
 pub(super) struct Found<'a> {
     pub(super) survivor: &'a Survivor,
     pub(super) group: GroupId,
     pub(super) log: GroupLog,
-    /// A shard's slots since a split, once its whole log is applied.
-    pub(super) slots: Option<SlotRange>,
+    /// A shard's slots since a split, as its state has them.
+    pub(super) applied_slots: Option<SlotRange>,
+    /// The splits in its log that its state lacks.
+    pub(super) divisions: Vec<Division>,
     /// The last entry, in the log or applied.
     pub(super) last: Option<LogId>,
     committed: u64,
-    membership: Membership,
+    pub(super) membership: Membership,
     last_written: UnixMillis,
 }
 
 impl<'a> Found<'a> {
     fn is_missing(&self) -> bool {
         self.last.is_none() && self.log.vote().is_none()
+    }
+
+    /// A shard's slots since a split, once its whole log is applied.
+    pub(super) fn slots(&self) -> Option<SlotRange> {
+        self.divisions
+            .last()
+            .map(|it| it.split.kept)
+            .or(self.applied_slots)
+    }
+
+    /// The highest term that the replica knows.
+    pub(super) fn term(&self) -> u64 {
+        let voted = self.log.vote().map_or(0, |vote| vote.term);
+        voted.max(self.last.map_or(0, |last| last.term))
     }
 
     pub(super) fn is_alone(&self, me: NodeId) -> bool {
@@ -111,14 +141,14 @@ impl<'a> Found<'a> {
     }
 
     /// Appends an entry that makes `me` the only voter, and after it the entry `more`, if there is one. Both have a new
-    /// term, in which no other node can have led. Durable on return.
+    /// term, in which no other node can have led. Blank entries fill the log up to `end`. Durable on return.
     pub(super) fn make_alone(
         &self,
         me: NodeId,
         more: Option<EncodedEntry>,
+        end: Position,
     ) -> Result<(), RecoveryError> {
-        let voted = self.log.vote().map_or(0, |vote| vote.term);
-        let term = voted.max(self.last.map_or(0, |last| last.term)) + 1;
+        let term = end.term.max(self.term() + 1);
         if let Some(last) = self.last
             && self.log.state().last.is_none_or(|it| it.index < last.index)
         {
@@ -128,10 +158,11 @@ impl<'a> Found<'a> {
         let alone = BTreeSet::from([me.0]);
         let membership = Membership::new(vec![alone], BTreeMap::from([(me.0, ())]));
         let membership = membership.map_err(io::Error::other)?;
-        let payloads = [Payload::Membership(membership)]
-            .into_iter()
-            .chain(more.map(Payload::Normal));
-        let first = self.last.map_or(0, |last| last.index + 1);
+        let mut payloads = vec![Payload::Membership(membership)];
+        payloads.extend(more.map(Payload::Normal));
+        let first = next(self.last);
+        let blanks = (first..=end.index).skip(payloads.len());
+        payloads.extend(blanks.map(|_| Payload::Blank));
         let entries = (first..).zip(payloads);
         let entries = entries.map(|(index, payload)| storage::log::Entry {
             id: LogId::new(term, me.0, index),
@@ -250,7 +281,8 @@ pub(super) fn examine(survivor: &Survivor, group: GroupId) -> Result<Found<'_>, 
         survivor,
         group,
         log,
-        slots: None,
+        applied_slots: None,
+        divisions: Vec::new(),
         last: state.last,
         committed: 0,
         membership: Membership::default(),
@@ -281,10 +313,11 @@ pub(super) fn examine(survivor: &Survivor, group: GroupId) -> Result<Found<'_>, 
     found.membership = membership;
     if group != GroupId::Meta {
         let head = ShardHead::load(&tablet.view()).map_err(damaged)?;
-        (found.last_written, found.slots) = (head.log_time, head.split.slots);
+        (found.last_written, found.applied_slots) = (head.log_time, head.split.slots);
     }
     let mut last_written = found.last_written;
-    each_entry(&found.log, group, next(applied), |entry| {
+    each_entry(&found.log.clone(), group, next(applied), |entry| {
+        let index = entry.log_id.index;
         match &entry.payload {
             Payload::Membership(membership) => found.membership = membership.clone(),
             Payload::Normal(EncodedEntry(bytes)) => {
@@ -292,9 +325,13 @@ pub(super) fn examine(survivor: &Survivor, group: GroupId) -> Result<Found<'_>, 
                     last_written = last_written.max(entry.log_time);
                     for command in entry.commands {
                         if let Command::Split(SplitStep::Divide(split)) = command
-                            && found.slots.is_none_or(|slots| slots == split.whole())
+                            && found.slots().is_none_or(|slots| slots == split.whole())
                         {
-                            found.slots = Some(split.kept);
+                            found.divisions.push(Division {
+                                split,
+                                index,
+                                log_time: last_written,
+                            });
                         }
                     }
                 }

@@ -47,7 +47,7 @@ pub enum SplitCommand {
     Publish(Split),
     /// Notes that this half has dropped the other's rows. The second one ends the split.
     Pruned(Split, ShardId),
-    /// Has a split that the table has be made again, because a recovery has found its parent undivided.
+    /// Has a split that the table has be made again, because a recovery by pspd 0.10.0 has found its parent undivided.
     Resume(Split),
     /// Raises [`RegionSplits::wanted`], and leaves a higher number as it is.
     WantAtLeast(u16),

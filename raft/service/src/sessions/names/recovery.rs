@@ -1,5 +1,6 @@
 //! Binds all names again after `pspd recover`: a name's binding may have been in a shard that is lost, or behind. Until
-//! then, requests by name get 503, because a save would make a second session.
+//! then, requests by name get 503, because a save would make a second session. With several regions they are served
+//! meanwhile, because a lost region can hold the binding up until the operator removes it.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -51,7 +52,7 @@ impl Service {
             .store(true, Ordering::Release);
     }
 
-    /// Binds the name of each session. This node must have a replica of every shard.
+    /// Binds the name of each session in this node's shards. After [`Self::hold_names`], it must have every shard.
     ///
     /// # Errors
     /// While a group has no leader. It can be repeated.
@@ -60,6 +61,11 @@ impl Service {
             let names = &self.parts.names;
             let (region, links) = (names.node.region, names.node.links().map_err(unchanged)?);
             for shard in Shard::all(&links.table(region).map_err(unchanged)?, region) {
+                if names.check_recovered().is_ok()
+                    && links.directory.local_replica(shard.group).is_none()
+                {
+                    continue;
+                }
                 let (view, mut next) = (
                     names.view_of(shard).await.map_err(unchanged)?,
                     Some(SessionKey::FIRST),

@@ -1,5 +1,7 @@
 //! A region loses two of its three nodes for good, and continues from the third.
 
+mod outage_survivors;
+
 use std::process::Output;
 
 use kit::{Cluster, LIMIT, until, until_within};

@@ -1,15 +1,19 @@
 //! `pspd recover`: shows what a surviving node has, and lets it continue alone (`raft::host::recovery`).
 //!
-//! It works on the node's folder and contacts no other node.
+//! It works on the node's folder and contacts no other node. `together.rs` has the form that keeps all survivors.
+
+mod together;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use model::date::format_date;
 use model::time::UnixMillis;
 use raft::host::Tuning;
-use raft::host::recovery::{RecoveryError, RecoveryReport, ReplicaReport, ReplicaRole, recover};
+use raft::host::recovery::{
+    GiveUp, RecoveryError, RecoveryReport, ReplicaReport, ReplicaRole, recover,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -18,7 +22,7 @@ use cli::{Output, RecoverArgs, Table};
 use environment::config::{Config, Source};
 use environment::console;
 use environment::exit::{Exit, OrProblem as _, Problem};
-use environment::markers::{REBUILD_FILE, RECOVERED_FILE};
+use environment::markers::{REBUILD_FILE, RECOVERED_FILE, RECOVERED_REGIONS_FILE};
 
 /// What a recovery began with. Once it has changed a replica, the disks no longer show what was lost or which one was newest.
 #[derive(Serialize, Deserialize)]
@@ -29,27 +33,37 @@ struct Announced {
 }
 
 impl Announced {
-    fn load(config: &Config) -> Option<Self> {
-        serde_json::from_slice(&fs::read(config.data.join(RECOVERED_FILE)).ok()?).ok()
+    fn load(marker: &Path) -> Option<Self> {
+        serde_json::from_slice(&fs::read(marker).ok()?).ok()
     }
 
-    fn store(&self, config: &Config) -> std::io::Result<()> {
-        let file = File::create(config.data.join(RECOVERED_FILE))?;
+    fn store(&self, marker: &Path) -> std::io::Result<()> {
+        let file = File::create(marker)?;
         serde_json::to_writer(&file, self)?;
         file.sync_all()?;
-        File::open(&config.data)?.sync_all()
+        File::open(marker.with_file_name("."))?.sync_all()
     }
 }
 
 /// Reports the node's data. Changes it only with `--accept-loss`.
-pub(crate) fn run(args: RecoverArgs) -> Result<(), Problem> {
-    let config = Config::load(&Source::of_process(args.config, args.settings))?;
+pub(crate) fn run(args: &RecoverArgs) -> Result<(), Problem> {
+    let config = Config::load(&Source::of_process(
+        args.config.clone(),
+        args.settings.clone(),
+    ))?;
     if rebuild::pending(&config)?.is_some() {
         let text = "this node's disk is damaged and marked for a rebuild: it cannot be recovered";
         return Err(
             Problem::new(Exit::Config, text).hint("use another node that survived, or a backup")
         );
     }
+    match &args.inventories {
+        Some(folder) => together::run(&config, folder, args),
+        None => continue_alone(&config, args),
+    }
+}
+
+fn continue_alone(config: &Config, args: &RecoverArgs) -> Result<(), Problem> {
     if let Some(other) = args
         .with
         .iter()
@@ -61,10 +75,21 @@ pub(crate) fn run(args: RecoverArgs) -> Result<(), Problem> {
         )
         .hint("leave out its --with"));
     }
-    let others = other_folders(&config, &args.with)?;
+    let others = other_folders(config, &args.with)?;
+    let give_up = if args.alone {
+        GiveUp::Regions
+    } else {
+        GiveUp::Nodes
+    };
     let look = |accept_loss| {
-        let found = recover(&config.data, &others, Tuning::default().state, accept_loss);
-        found.map_err(|error| not_recovered(&config, error))
+        let found = recover(
+            &config.data,
+            &others,
+            Tuning::default().state,
+            give_up,
+            accept_loss,
+        );
+        found.map_err(|error| not_recovered(config, error))
     };
     // This fails if the node runs. Its folders must not be renamed then.
     let found = look(false)?;
@@ -82,7 +107,12 @@ pub(crate) fn run(args: RecoverArgs) -> Result<(), Problem> {
         json: to_json(&found, &older, changed),
         text: to_text(&found, &older, changed),
     };
-    if let Some(first) = Announced::load(&config).filter(|_| !found.is_recovered()) {
+    let marker = config.data.join(if found.lost_regions.is_empty() {
+        RECOVERED_FILE
+    } else {
+        RECOVERED_REGIONS_FILE
+    });
+    if let Some(first) = Announced::load(&marker).filter(|_| !found.is_recovered()) {
         if first.with != report.with || !args.accept_loss {
             let options: Vec<_> = first
                 .with
@@ -99,18 +129,13 @@ pub(crate) fn run(args: RecoverArgs) -> Result<(), Problem> {
         report = first;
     } else if args.accept_loss {
         report
-            .store(&config)
+            .store(&marker)
             .or_problem(Exit::Failed, || "cannot write to the data folder")?;
     }
     if args.accept_loss {
         look(true)?;
     }
-    let text = match args.output {
-        Output::Json => format!("{}\n", report.json),
-        Output::Table => report.text,
-    };
-    let printed = console::out(text.as_bytes());
-    printed.or_problem(Exit::Failed, || "cannot print the report")?;
+    print(args.output, &report.json, report.text)?;
     if changed && !config.secrets.identity.join("ca.key").exists() {
         console::note(&format!(
             "this node cannot admit new nodes: put the authority's `ca.key` into {} before you start it",
@@ -118,6 +143,14 @@ pub(crate) fn run(args: RecoverArgs) -> Result<(), Problem> {
         ));
     }
     Ok(())
+}
+
+fn print(output: Output, json: &Value, text: String) -> Result<(), Problem> {
+    let text = match output {
+        Output::Json => format!("{json}\n"),
+        Output::Table => text,
+    };
+    console::out(text.as_bytes()).or_problem(Exit::Failed, || "cannot print the report")
 }
 
 /// The given folders without the node's own, each once.
@@ -142,12 +175,18 @@ fn not_recovered(config: &Config, error: RecoveryError) -> Problem {
             "`data` in the configuration names {}: is that the folder of a node that survived?",
             config.data.display()
         ),
-        RecoveryError::Survivor(..) | RecoveryError::Foreign(_) => "--with takes a copy of the `data` folder of another stopped node of this cluster".to_owned(),
+        RecoveryError::Foreign(_) => "leave out its folder or inventory".to_owned(),
+        RecoveryError::Survivor(..) => "--with takes a copy of the `data` folder of another stopped node of this cluster".to_owned(),
         RecoveryError::GivenUp(_) => "this node is recovered already, and can be started; recover the other one by itself, back it up, and restore that here (docs/operate/recovery.md)".to_owned(),
         RecoveryError::Running => "stop `pspd serve` on this machine, then try again".to_owned(),
         RecoveryError::ManyRegions(_) => {
-            "see docs/operate/recovery.md: other regions can take over what they have copies of".to_owned()
+            "see docs/operate/recovery.md: fail over if the cluster still has a majority, and otherwise use --inventories".to_owned()
         }
+        RecoveryError::BrokenRegion(..) => "add all its nodes to --lost; if that leaves no region, use --alone (docs/operate/recovery.md)".to_owned(),
+        RecoveryError::HasMajority => "start them, then use `pspd node remove` or `pspd region failover`".to_owned(),
+        RecoveryError::Unaccounted(_) | RecoveryError::NoSurvivor(_) => "copy the inventory of every survivor into the folder, and name all other nodes with --lost".to_owned(),
+        RecoveryError::Outdated => "if the cluster still needs a recovery, stop all survivors, and take all inventories again".to_owned(),
+        RecoveryError::NoSuccessor => "restore a backup into a new cluster (docs/operate/restore.md)".to_owned(),
         RecoveryError::Edge | RecoveryError::Removed(_) | RecoveryError::Damaged { .. } => {
             "use another node that survived, or a backup".to_owned()
         }
@@ -156,7 +195,7 @@ fn not_recovered(config: &Config, error: RecoveryError) -> Problem {
                 .to_owned()
         }
     };
-    Problem::new(Exit::Config, "this node cannot continue alone")
+    Problem::new(Exit::Config, "this node cannot be recovered")
         .because(error)
         .hint(hint)
 }
@@ -167,6 +206,7 @@ const fn role_name(role: ReplicaRole) -> &'static str {
         ReplicaRole::Learner => "learner",
         ReplicaRole::Former => "former",
         ReplicaRole::Missing => "missing",
+        ReplicaRole::Parent => "parent",
     }
 }
 
@@ -197,13 +237,13 @@ fn to_json(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> Value {
         "givenUp": given_up.collect::<Vec<_>>(),
         "lostIds": lost.collect::<Vec<_>>(),
         "lostLedgers": found.lost_ledgers,
+        "lostRegions": found.lost_regions,
         "olderReplicas": older,
         "changed": changed,
     })
 }
 
-fn to_text(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> String {
-    let node = found.node;
+fn replica_table(found: &RecoveryReport) -> String {
     let mut table = Table::new([
         "GROUP",
         "ROLE",
@@ -228,9 +268,14 @@ fn to_text(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> String {
             },
         ]);
     }
+    table.text()
+}
+
+fn to_text(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> String {
+    let node = found.node;
     let mut text = format!(
         "Node {node} can continue with these replicas:\n\n{}\n",
-        table.text()
+        replica_table(found)
     );
     for folder in older {
         text.push_str(&format!(
@@ -242,14 +287,39 @@ fn to_text(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> String {
         text.push_str("It is the only node of its cluster already: there is nothing to give up.\n");
         return text;
     }
+    text.push_str(&losses(found, changed));
+    text.push_str(if changed {
+        "\nStart this node with `pspd serve`: it serves alone. Then let new nodes join (`pspd node join-token`).\n"
+    } else {
+        "\nNothing was changed. If more nodes survived, stop them, copy their data folders here, and name each with --with.\n\
+         Make sure that the other nodes never start again, then add --accept-loss.\n"
+    });
+    text
+}
+
+/// What is given up, or would be.
+fn losses(found: &RecoveryReport, changed: bool) -> String {
     let others = found.others.iter();
     let others: Vec<String> = others.map(|(id, peer)| format!("{id} ({peer})")).collect();
-    let (verb, rest) = if changed {
-        ("These nodes are given up", "is lost")
+    let (are, rest) = if changed {
+        ("are", "is lost")
     } else {
-        ("These nodes would be given up", "would be lost")
+        ("would be", "would be lost")
     };
-    text.push_str(&format!("{verb}: {}.\n\n", others.join(", ")));
+    let mut text = String::new();
+    if !others.is_empty() {
+        text.push_str(&format!(
+            "These nodes {are} given up: {}.\n\n",
+            others.join(", ")
+        ));
+    }
+    if !found.lost_regions.is_empty() {
+        text.push_str(&format!(
+            "These regions {are} declared lost, with their sessions that have no copies: {}.\n\
+             Once the cluster runs, remove each with `pspd region remove NAME --force`.\n\n",
+            found.lost_regions.join(", ")
+        ));
+    }
     text.push_str(&format!(
         "Every write that was acknowledged and is not in a log above {rest}: those after LAST WRITTEN, and perhaps some just before.\n\
          Entries after COMMITTED are kept, even if no client was told that they were written.\n",
@@ -280,11 +350,10 @@ fn to_text(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> String {
             "The data of {groups} is old, because its node was no longer a replica.\n"
         ));
     }
-    text.push_str(if changed {
-        "\nStart this node with `pspd serve`: it serves alone. Then let new nodes join (`pspd node join-token`).\n"
-    } else {
-        "\nNothing was changed. If more nodes survived, stop them, copy their data folders here, and name each with --with.\n\
-         Make sure that the other nodes never start again, then add --accept-loss.\n"
-    });
+    if let Some(groups) = without(ReplicaRole::Parent) {
+        text.push_str(&format!(
+            "The data of {groups} is old, because it comes from before a split.\n"
+        ));
+    }
     text
 }
