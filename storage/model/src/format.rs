@@ -13,7 +13,7 @@
 //! | 13 | pspd 0.8.0 | periods of plans, stored invoices, exact spending caps |
 //! | 14 | pspd 0.9.0 | ledgers in backups, events for the usage sink, outages, keys as seats, late session limits |
 //! | 15 | pspd 0.10.0 | regions' numbers of replicas, outages in invoices, former sessions of names, writes of equal content, tags of creating keys, locks and site tables, lists of versions, ranks for trimming, entropy tables, splits of shards |
-//! | 16 | pspd 0.11.0, not released | webhook endpoints that are disabled or ask for a pause, more voters across regions, history and locks in failovers, recorded losses, copies in plans |
+//! | 16 | pspd 0.11.0, not released | webhook endpoints that are disabled or ask for a pause, more voters across regions, history and locks in failovers, recorded losses, copies in plans, probation of regions, their last contact with the meta group |
 //!
 //! The constants of [`Format`] describe the changes since format 8.
 //!
@@ -127,7 +127,8 @@ impl Format {
     pub const SPLITS: Self = Self(15);
     /// A webhook endpoint can ask for a pause, or say that it is gone.
     pub const WEBHOOK_HOLDS: Self = Self(16);
-    /// Groups that span regions have up to three voters in each of three regions.
+    /// Groups that span regions have up to three voters in each of three regions. Regions record their recent
+    /// losses, and their last contact with the meta group.
     pub const WIDE_QUORUMS: Self = Self(16);
     /// A failover keeps a session's history, and with `geo-sync` its lock.
     pub const WHOLE_FAILOVER: Self = Self(16);

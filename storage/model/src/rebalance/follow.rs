@@ -44,7 +44,8 @@ pub fn step_towards(
         return Some(PlacementStep::ChangeVoters { group, voters });
     }
     let wanted: BTreeSet<NodeId> = target.voters.iter().copied().collect();
-    if let Some(voters) = next_voters(view, &wanted).filter(|voters| may_become(voters, view)) {
+    if let Some(voters) = next_voters(meta, view, &wanted).filter(|voters| may_become(voters, view))
+    {
         return Some(PlacementStep::ChangeVoters { group, voters });
     }
     if let Some(step) = record(meta, view) {
@@ -64,18 +65,28 @@ pub fn step_towards(
 }
 
 /// The voters after the next change: with one wanted node more that has caught up, or one unwanted node less, or both.
-fn next_voters(view: &GroupView, wanted: &BTreeSet<NodeId>) -> Option<BTreeSet<NodeId>> {
+fn next_voters(
+    meta: &MetaState,
+    view: &GroupView,
+    wanted: &BTreeSet<NodeId>,
+) -> Option<BTreeSet<NodeId>> {
     let mut voters = view.voters.clone();
     let is_ready = |node: &&NodeId| view.learners.contains(node) && view.caught_up.contains(node);
     let ready = wanted.difference(&view.voters).filter(is_ready);
     // A group that spans regions grows in one change. Voter by voter, one region would have the majority for a while.
     let grows =
-        view.group.region().is_none() && wanted.len() > REPLICAS && voters.is_subset(wanted);
+        view.group.region().is_none() && wanted.len() > REPLICAS && voters.len() < wanted.len();
     voters.extend(ready.take(if grows { usize::MAX } else { 1 }));
     // One of the present voters must stay, to lead during the change.
     if voters.len() > wanted.len() && view.voters.len() > 1 {
         let unwanted = view.voters.difference(wanted);
-        let old = unwanted.min_by_key(|node| view.caught_up.contains(node))?;
+        // The votes of a region that leaves go first, or it would have half of them for a while.
+        let stays = |node: &NodeId| {
+            meta.nodes
+                .get(node)
+                .is_some_and(|it| meta.is_settled(it.region))
+        };
+        let old = unwanted.min_by_key(|node| (view.caught_up.contains(node), stays(node)))?;
         voters.remove(old);
     }
     (voters != view.voters).then_some(voters)

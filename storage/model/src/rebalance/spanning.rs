@@ -89,9 +89,12 @@ pub fn spanning_target(
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
     use crate::id::RegionId;
     use crate::meta::{Loss, NodeAddress, NodePhase, NodeRecord, NodeRole, RegionRecord};
+    use crate::rebalance::{GroupView, PlacementStep, step_towards};
 
     /// Regions of these sizes. The tens of a node's id are its region.
     fn cluster(sizes: &[u64]) -> (MetaState, BTreeMap<NodeId, NodeState>) {
@@ -174,5 +177,39 @@ mod tests {
             let next = spanning_target(&meta, GroupId::Meta, &states, &present);
             assert_eq!(next.as_ref(), Some(wanted));
         }
+    }
+
+    /// The voters after the next step from `present` towards `wanted`, while all nodes have caught up.
+    fn after_step(meta: &MetaState, present: &[u64], wanted: &[u64]) -> Vec<u64> {
+        let all: BTreeSet<NodeId> = meta.nodes.keys().copied().collect();
+        let voters: BTreeSet<NodeId> = present.iter().copied().map(NodeId).collect();
+        let view = GroupView {
+            group: GroupId::Meta,
+            learners: all.difference(&voters).copied().collect(),
+            voters,
+            caught_up: all.clone(),
+            answering: all,
+            stable: true,
+            unfinished: None,
+        };
+        let Some(PlacementStep::ChangeVoters { voters, .. }) =
+            step_towards(meta, &view, &target(wanted, 10))
+        else {
+            return present.to_vec();
+        };
+        voters.iter().map(|node| node.0).collect()
+    }
+
+    #[test]
+    fn a_group_grows_in_one_change_and_first_drops_a_region_that_leaves() {
+        let (mut meta, _) = cluster(&[3, 4, 3]);
+        let nine = [10, 11, 12, 20, 21, 22, 30, 31, 32];
+        assert_eq!(after_step(&meta, &[10, 23, 30], &nine), nine);
+        let third = meta.region_states.entry(RegionId::new(3).unwrap());
+        third.or_default().phase.0 = Some(crate::meta::RegionPhase::Leaving);
+        assert_eq!(
+            after_step(&meta, &nine, &[10, 11, 20]),
+            [10, 11, 12, 20, 21, 22, 31, 32]
+        );
     }
 }
