@@ -25,6 +25,13 @@ fn last_before<'a>(all: &'a [BackupSummary], cluster: &str, loss: &DataLoss) -> 
         .map(|set| set.set.as_str())
 }
 
+/// A cluster's very last backup before a loss. If it is partial, it still has the newest sessions of the regions in it.
+fn newest_before<'a>(all: &'a [BackupSummary], cluster: &str, loss: &DataLoss) -> Option<&'a str> {
+    let own = all.iter().filter(|set| set.cluster == cluster);
+    let newest = own.take_while(|set| !set.losses.contains(loss)).last();
+    newest.map(|set| set.set.as_str())
+}
+
 /// The backups that must be kept, each with the cause of a loss. One is needed until a whole backup has followed the repair.
 pub fn protected(all: &[BackupSummary]) -> BTreeMap<&str, &str> {
     let (mut protected, mut has_whole) = (BTreeMap::new(), BTreeSet::new());
@@ -33,7 +40,9 @@ pub fn protected(all: &[BackupSummary]) -> BTreeMap<&str, &str> {
             continue;
         }
         for loss in &set.losses {
-            let before = last_before(all, &set.cluster, loss);
+            let before = last_before(all, &set.cluster, loss)
+                .into_iter()
+                .chain(newest_before(all, &set.cluster, loss));
             protected.extend(before.map(|name| (name, loss.cause.as_str())));
         }
         if set.whole {
@@ -99,9 +108,31 @@ pub async fn resolve_restored(
         return Ok(());
     }
     let all = catalog::summaries(place).await?;
+    // A survivor that was recovered by itself has the cluster's id, but only a part of its data.
+    let first = all.iter().find(|it| it.cluster == status.cluster);
+    if first.is_some_and(|it| {
+        it.losses
+            .iter()
+            .any(|loss| !status.data_losses.contains(loss))
+    }) {
+        console::note(
+            "these backups begin after another loss, so the cluster's losses stay recorded",
+        );
+        return Ok(());
+    }
     for loss in &status.data_losses {
         match last_before(&all, &status.cluster, loss) {
-            Some(name) if name == set => send_one(servers, &Frame::ResolveLoss(loss.id)).await?,
+            Some(name) if name == set => {
+                send_one(servers, &Frame::ResolveLoss(loss.id)).await?;
+                if let Some(partial) =
+                    newest_before(&all, &status.cluster, loss).filter(|it| *it != set)
+                {
+                    console::note(&format!(
+                        "backup {partial} is newer but partial: restore it too if it has a region that lost data"
+                    ));
+                }
+                console::note("take a backup now: those since the loss lack what was restored");
+            }
             Some(name) => console::note(&format!(
                 "backup {name} is the last from before {}, and is not restored yet",
                 loss.cause
@@ -136,10 +167,10 @@ fn the_last_whole_backup_before_each_loss_is_protected_until_a_whole_one_follows
         ("b", "own", true, &[], ""),
         ("c", "own", false, &[], ""),
         ("d", "other", true, &[], ""),
-        ("e", "own", true, &[1], "b"),
-        ("f", "own", true, &[1, 2], "be"),
-        ("g", "other", true, &[], "be"),
-        ("h", "own", false, &[2], "be"),
+        ("e", "own", true, &[1], "bc"),
+        ("f", "own", true, &[1, 2], "bce"),
+        ("g", "other", true, &[], "bce"),
+        ("h", "own", false, &[2], "bce"),
         ("i", "own", true, &[2], "e"),
         ("j", "own", true, &[], ""),
     ] {
