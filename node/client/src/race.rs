@@ -50,6 +50,7 @@ impl Race {
 
     /// Sends the next attempt to a server that has had one.
     pub(crate) fn again(&mut self, server: String) {
+        self.is_closed = false;
         self.waiting.push_front(server);
     }
 

@@ -55,7 +55,7 @@ impl Http {
             let needs_key = race.has_overlapped() && !reply.is_repeat;
             let needs_key = needs_key && reply.sent.as_ref().is_ok_and(is_skipped);
             let outcome = self.settle(&reply.server, call, reply.sent).await;
-            let problem = match self.note(&reply.server, outcome) {
+            let problem = match self.note(&reply.server, reply.is_repeat, outcome) {
                 // A skipped write leaves its key unused, so another attempt could still undo a later write.
                 Ok(_) if needs_key => {
                     race.again(reply.server);
@@ -87,7 +87,7 @@ impl Http {
             self.learn(&reply, &mut race);
             let opened = timeout(REQUEST_TIMEOUT, self.open(&reply.server, reply.sent)).await;
             let Ok(opened) = opened else { continue };
-            match self.note(&reply.server, opened) {
+            match self.note(&reply.server, reply.is_repeat, opened) {
                 Err(problem) if is_outage(&problem) => last = problem.with_exit(Exit::Unavailable),
                 ended => return ended,
             }
@@ -126,11 +126,19 @@ impl Http {
         }
     }
 
-    /// Remembers whether a gateway has served. A refusal from a proxy at a discovered address counts as an outage.
-    fn note<T>(&self, server: &str, outcome: Result<T, Problem>) -> Result<T, Problem> {
+    /// Remembers whether a gateway has served. A refusal from a proxy counts as an outage if its address was discovered,
+    /// or if an earlier attempt may still succeed.
+    fn note<T>(
+        &self,
+        server: &str,
+        is_repeat: bool,
+        outcome: Result<T, Problem>,
+    ) -> Result<T, Problem> {
         let is_given = self.servers.iter().any(|given| given == server);
         let outcome = outcome.map_err(|problem| match problem.exit() {
-            Exit::NotFound | Exit::Refused if !is_given && !problem.is_from_server() => {
+            Exit::NotFound | Exit::Refused
+                if (is_repeat || !is_given) && !problem.is_from_server() =>
+            {
                 problem.with_exit(Exit::Unavailable)
             }
             _ => problem,
