@@ -109,6 +109,13 @@ describe('addresses', { concurrency: true, timeout: 14_000 }, () => {
     assert.deepEqual(counts(nodes), [2, 1, 1]);
   });
 
+  test('a wrong discovered address neither hides the real error nor ends a watch', async (t) => {
+    const nodes = declare(await nodesWith(t, refused(503, 'unavailable'), { status: 404, text: 'Not Found' }));
+    await assert.rejects(client(nodes.slice(0, 1), { attempts: 2 }).load('shop'), { code: 'unavailable' });
+    await assert.rejects(client(nodes.slice(0, 1), { attempts: 3 }).watch('shop').next(), { code: 'unavailable' });
+    assert.deepEqual(counts(nodes), [3, 2]);
+  });
+
   test('a first request that fails goes on elsewhere, unless discovery is off', async (t) => {
     const nodes = declare(await nodesWith(t, refused(503, 'unavailable'), OK));
     await assert.rejects(client(nodes.slice(0, 1), { attempts: 2, discovery: false }).load('shop'));

@@ -78,6 +78,8 @@ export class Attempts {
   #wasSent = false;
   #sawOutage = false;
   #error?: PSPError;
+  /** It is reported only if no attempt has another error. */
+  #excused?: PSPError;
   #isFinal = false;
 
   constructor(cluster: Cluster, request: Request) {
@@ -100,7 +102,8 @@ export class Attempts {
   next(): Attempt | undefined {
     if (this.#again) return this.#begin(this.#again.node, this.#again.isFollowing);
     const isOver = this.#running.size === 0 ? !this.#mayGoOn() : this.#isFinal && this.waitMs === 0;
-    if (this.#error && isOver) throw this.#summedUp(this.#error);
+    const error = this.#error ?? this.#excused;
+    if (error && isOver) throw this.#summedUp(error);
     if (this.waitMs > 0) return;
     this.#dueAt = Infinity;
     const running = [...this.#running];
@@ -201,11 +204,12 @@ export class Attempts {
     this.#wasSent ||= error.outcomeUnknown || code !== 'unreachable';
     this.#sawOutage ||= isOutage(error);
     if (this.#isFinal) return;
-    // What a node said tells more than the silence of another one.
-    if (error.status !== undefined || this.#error?.status === undefined) this.#error = error;
     // An attempt that the client has added by itself must not fail the request for reasons of its own.
     const isExtra = earlier.length > 0 || attempt.isFollowing || !endpoints.given.includes(attempt.node);
     const isExcused = isStranger ? isExtra && status !== 407 : status === 429 && earlier.length > 0;
+    if (isExcused) this.#excused = error;
+    // What a node said tells more than the silence of another one.
+    else if (error.status !== undefined || this.#error?.status === undefined) this.#error = error;
     this.#isFinal = !(isRetried(error) || isExcused) || (this.#isWrite && this.#maybeApplied && !this.#key);
     if (this.#isFinal) {
       // Another attempt of a write may be about to report that it was applied.

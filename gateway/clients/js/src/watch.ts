@@ -105,6 +105,7 @@ export async function* watch(transport: Transport, name: string, options: WatchO
   let hasBegun = false;
   let lostAt: number | undefined;
   for (const turn = { number: 0, failures: 0 }; !signal?.aborted; turn.number++) {
+    const isDiscovered = !transport.endpoints.given.includes(transport.nodeAt(turn.number));
     try {
       for await (const fields of eventsOf(transport, turn, { method: 'GET', name, route: '/events', query }, signal)) {
         [hasBegun, lostAt, turn.failures] = [true, undefined, 0];
@@ -133,7 +134,8 @@ export async function* watch(transport: Transport, name: string, options: WatchO
       lostAt ??= performance.now();
       const isOver = hasBegun ? performance.now() - lostAt > PATIENCE_MS : turn.failures >= transport.attempts;
       error.outcomeUnknown = false;
-      if (isOver || !isRetried(error)) throw error;
+      const isExcused = isDiscovered && error.code === 'unexpected_answer' && error.status !== 407;
+      if (isOver || !(isRetried(error) || isExcused)) throw error;
       await pause(Math.max(PAUSE_MS * (0.5 + Math.random()), (error.retryAfter ?? 0) * 1000));
     }
   }

@@ -94,6 +94,12 @@ def test_one_request_teaches_the_other_addresses(client: MakeClient, node: MakeN
     assert psp.load("shop") == STATE
 
 
+def test_a_wrong_discovered_address_does_not_hide_the_real_error(client: MakeClient, node: MakeNode) -> None:
+    given = node(refused(503, "unavailable"))
+    declare(given, node(Reply(404, "Not Found")))
+    assert failure(client(given, attempts=2).load, "shop").code == "unavailable"
+
+
 def test_a_first_request_goes_on_elsewhere_unless_discovery_is_off(
     client: MakeClient, node: MakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:

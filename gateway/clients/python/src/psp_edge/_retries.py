@@ -149,6 +149,8 @@ class Attempts:
         """An attempt that is sent again with other headers, without being counted."""
         self._maybe_applied = self._was_sent = self._saw_outage = self._is_final = False
         self._error: PSPError | None = None
+        self._excused: PSPError | None = None
+        """It is reported only if no attempt has another error."""
         self._load = cluster.cache.begin(request.name, request.id, request.query) if request.uses_cache else None
 
     @property
@@ -161,8 +163,9 @@ class Attempts:
         if self._again:
             return self._begin(self._again.node, self._again.is_following)
         is_due, may_go_on = self.wait == 0, self._may_go_on()
-        if self._error and ((self._is_final and is_due) if self._running else not may_go_on):
-            raise self._summed_up(self._error)
+        error = self._error or self._excused
+        if error and ((self._is_final and is_due) if self._running else not may_go_on):
+            raise self._summed_up(error)
         if not is_due:
             return None
         self._due_at = math.inf
@@ -272,12 +275,14 @@ class Attempts:
         self._saw_outage |= error.status in (503, 504) and error.code not in _NO_OUTAGE
         if self._is_final:
             return
-        # What a node said tells more than the silence of another one.
-        if error.status is not None or self._error is None or self._error.status is None:
-            self._error = error
         # An attempt that the client has added by itself must not fail the request for reasons of its own.
         is_extra = earlier or attempt.is_following or attempt.node not in self._cluster.endpoints.given
         is_excused = (is_extra and error.status != 407) if is_stranger else (earlier and error.status == 429)
+        if is_excused:
+            self._excused = error
+        # What a node said tells more than the silence of another one.
+        elif error.status is not None or self._error is None or self._error.status is None:
+            self._error = error
         could_apply_twice = self._is_write and self._maybe_applied and not self._key
         self._is_final = not (is_retried(error) or is_excused) or could_apply_twice
         self._due_at = time.monotonic() + self._pause_after(error)

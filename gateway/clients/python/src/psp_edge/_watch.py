@@ -100,6 +100,7 @@ class Watch:
         node = order[self._turn % len(order)]
         hurries = max(1, self._failures) < len(order) < cluster.attempts
         self._node = origin_of(node)
+        self._is_discovered = node not in cluster.endpoints.given
         self._silence = min(_SILENCE, cluster.timeout, self._left + 0.01)
         self._unread = bytearray()
         self._fields: dict[bytes, bytes] = {}
@@ -188,8 +189,9 @@ class Watch:
         self._pause = max(_PAUSE * random.uniform(0.5, 1.5), error.retry_after or 0)
         waited = time.monotonic() - self._lost_at
         is_over = waited > _PATIENCE if self._has_begun else self._turn >= self._cluster.attempts
+        is_excused = self._is_discovered and error.code == "unexpected_answer" and error.status != 407
         # A quiet end without a node would say that nothing has changed.
-        if is_over or not is_retried(error) or (not was_connected and self._left <= self._pause):
+        if is_over or not (is_retried(error) or is_excused) or (not was_connected and self._left <= self._pause):
             raise error from None
         return []
 
