@@ -15,7 +15,6 @@ mod outage_splits;
 mod pipeline;
 mod rebuild;
 mod recovery;
-mod recovery_splits;
 mod relays;
 mod replicas;
 mod snapshots;
