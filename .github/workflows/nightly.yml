@@ -13,6 +13,7 @@ jobs:
         command:
           - make full
           - make chaos
+          - make failures
           - make billing
           - make upgrade MINUTES=10
           - make soak
