@@ -62,6 +62,12 @@ mod outage_new_tenants {
         let cluster = dev().with_nodes(1).with_argument("--regions=eu,us,ap");
         let cluster = cluster.with_setting("cluster.shards=1").start().await;
         let (clients, admin) = (Clients::of(&cluster), cluster.node(AP).admin);
+        // For a moment after its founding, the cluster has its own records in the first region.
+        until("the first records span regions", async || {
+            let said = cluster.json("tenant show default")["regionLoss"].to_string();
+            (!said.contains("new API keys")).then_some(())
+        })
+        .await;
         cluster.dev_node("kill", EU);
         until("eu is lost", async || {
             (region_status(&cluster, EU)["standing"] == "lost").then_some(())
