@@ -32,6 +32,23 @@ fn newest_before<'a>(all: &'a [BackupSummary], cluster: &str, loss: &DataLoss) -
     newest.map(|set| set.set.as_str())
 }
 
+/// These losses, and those that the backups before them list, by id. Such a backup lacks what was restored after it.
+fn with_earlier<'a>(
+    all: &'a [BackupSummary],
+    cluster: &str,
+    losses: &'a [DataLoss],
+) -> BTreeMap<u64, &'a DataLoss> {
+    let (mut found, mut open) = (BTreeMap::new(), losses.iter().collect::<Vec<_>>());
+    while let Some(loss) = open.pop() {
+        if found.insert(loss.id, loss).is_none() {
+            let name = last_before(all, cluster, loss);
+            let before = all.iter().filter(|set| Some(set.set.as_str()) == name);
+            open.extend(before.flat_map(|set| &set.losses));
+        }
+    }
+    found
+}
+
 /// The backups that must be kept, each with the cause of a loss. One is needed until a whole backup has followed the repair.
 pub fn protected(all: &[BackupSummary]) -> BTreeMap<&str, &str> {
     let (mut protected, mut has_whole) = (BTreeMap::new(), BTreeSet::new());
@@ -39,7 +56,7 @@ pub fn protected(all: &[BackupSummary]) -> BTreeMap<&str, &str> {
         if has_whole.contains(&set.cluster) {
             continue;
         }
-        for loss in &set.losses {
+        for loss in with_earlier(all, &set.cluster, &set.losses).into_values() {
             let before = last_before(all, &set.cluster, loss)
                 .into_iter()
                 .chain(newest_before(all, &set.cluster, loss));
@@ -70,7 +87,10 @@ pub async fn check_last(servers: &Http, place: &BackupStore) -> Result<(), Probl
     // Another cluster also needs what was written since.
     let mut needed: Vec<_> = (!is_own).then_some(last.set.as_str()).into_iter().collect();
     let mut causes = Vec::new();
-    for loss in losses.iter().rev() {
+    for loss in with_earlier(&all, &last.cluster, losses)
+        .into_values()
+        .rev()
+    {
         if let Some(name) = last_before(&all, &last.cluster, loss) {
             needed.push(name);
             causes.push(loss.cause.as_str());
@@ -171,7 +191,7 @@ fn the_last_whole_backup_before_each_loss_is_protected_until_a_whole_one_follows
         ("f", "own", true, &[1, 2], "bce"),
         ("g", "other", true, &[], "bce"),
         ("h", "own", false, &[2], "bce"),
-        ("i", "own", true, &[2], "e"),
+        ("i", "own", true, &[2], "bce"),
         ("j", "own", true, &[], ""),
     ] {
         all.push(BackupSummary {
