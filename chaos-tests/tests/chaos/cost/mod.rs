@@ -1,6 +1,6 @@
 //! Checks that the cost of a request does not grow: the system calls and the instructions of a write and of a read.
 //!
-//! `recorded.json` has the accepted costs. The test fails with more than 10 % more system calls, or with more than 3 %
+//! [`baseline`] has the accepted costs. The test fails with more than 10 % more system calls, or with more than 3 %
 //! more instructions. Instructions are counted to the thousandth, and encoding a document once more is 4 % of a small
 //! write. Record a lower cost as well, or a later change can lose it again. Costs are no times, so a busy machine does
 //! not change them. `make bench` measures times.
@@ -26,6 +26,15 @@ const TOLERATED_CALLS: f64 = 1.1;
 const TOLERATED_INSTRUCTIONS: f64 = 1.03;
 const RECORD: &str =
     "RECORD=1 cargo test --workspace --all-features --test chaos -- cost::a_request";
+
+/// The file with the costs of this kind of build. An incremental build divides a crate into other units than that of the
+/// merge check, and so inlines other calls. That changes the instructions of a read by more than the tolerance.
+fn baseline() -> &'static str {
+    match option_env!("CARGO_INCREMENTAL") {
+        Some("0") => "tests/chaos/cost/recorded.json",
+        _ => "tests/chaos/cost/recorded-incremental.json",
+    }
+}
 
 /// The costs of all kinds of requests.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -75,7 +84,7 @@ impl Costs {
 
 #[tokio::test]
 async fn a_request_costs_no_more_than_recorded() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/chaos/cost/recorded.json");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(baseline());
     let costs = Costs::measure().await;
     let text = serde_json::to_string_pretty(&costs).unwrap();
     println!("{text}");
