@@ -75,23 +75,25 @@ pub async fn check_last(servers: &Http, place: &BackupStore) -> Result<(), Probl
         catalog::summaries(place).await?,
         cluster_status(servers).await?,
     );
+    check_last_of(&all, &status.cluster, &status.data_losses)
+}
+
+/// [`check_last`] for the cluster with this id and these unresolved losses.
+fn check_last_of(
+    all: &[BackupSummary],
+    cluster: &str,
+    unresolved: &[DataLoss],
+) -> Result<(), Problem> {
     let Some(last) = all.last() else {
         return Ok(());
     };
-    let is_own = last.cluster == status.cluster;
-    let losses = if is_own {
-        &status.data_losses
-    } else {
-        &last.losses
-    };
+    let is_own = last.cluster == cluster;
+    let losses = if is_own { unresolved } else { &last.losses };
     // Another cluster also needs what was written since.
     let mut needed: Vec<_> = (!is_own).then_some(last.set.as_str()).into_iter().collect();
     let mut causes = Vec::new();
-    for loss in with_earlier(&all, &last.cluster, losses)
-        .into_values()
-        .rev()
-    {
-        if let Some(name) = last_before(&all, &last.cluster, loss) {
+    for loss in with_earlier(all, &last.cluster, losses).into_values().rev() {
+        if let Some(name) = last_before(all, &last.cluster, loss) {
             needed.push(name);
             causes.push(loss.cause.as_str());
         } else {
@@ -204,4 +206,12 @@ fn the_last_whole_backup_before_each_loss_is_protected_until_a_whole_one_follows
         let kept: String = protected(&all).into_keys().collect();
         assert_eq!(kept, expected, "after {name}");
     }
+
+    // The first loss was repaired after `e`, so `e` lacks its data.
+    let refused = check_last_of(&all[..9], "own", &[loss(&2)]).unwrap_err();
+    assert!(
+        format!("{refused:?}").contains("restore with --set e, and then with --set b"),
+        "{refused:?}"
+    );
+    check_last_of(&all, "own", &[]).unwrap();
 }

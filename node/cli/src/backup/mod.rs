@@ -111,7 +111,7 @@ async fn list(place: &BackupStore, output: Option<Output>) -> Result<(), Problem
     let all = catalog::summaries(place).await?;
     for (name, cause) in losses::protected(&all) {
         console::note(&format!(
-            "backup {name} is kept, because it is the last from before {cause}"
+            "backup {name} is kept, because it may have what was lost when {cause}"
         ));
     }
     let names: Vec<_> = all.iter().map(|backup| backup.set.as_str()).collect();

@@ -133,7 +133,15 @@ pub(crate) async fn region(context: &Context, command: RegionCommand) -> Result<
         RegionCommand::Serve { region } => (region, RegionAction::Serve),
     };
     let output = context.output().unwrap_or(Output::Table);
-    region::change(&storage_nodes(servers).await, region, act, output).await
+    let gives_up = matches!(act, RegionAction::GiveUp);
+    region::change(&storage_nodes(servers).await, region, act, output).await?;
+    if gives_up {
+        environment::console::note(
+            "the region's sessions that had no copies are lost: `pspd backup restore` brings them back. \
+             `pspd cluster status` lists the SLAs that are no longer backed",
+        );
+    }
+    Ok(())
 }
 
 /// `pspd node ...`

@@ -129,7 +129,7 @@ impl Survey {
             allowed.extend(others);
             allowed.truncate(FAILOVER_REGIONS);
             (
-                "pinned to fewer than three regions",
+                "pinned to fewer than three regions (ask the tenant first)",
                 set(&format!("--regions {}", allowed.join(","))),
             )
         } else if tenant.copies.fail_over() {
@@ -164,6 +164,9 @@ impl Survey {
                 && self.plan_of(tenant).is_some_and(|plan| plan.copies.exist());
             if by_plan || tenant.copies.exist() {
                 copied.sessions.push(tenant.name.clone());
+            }
+            if by_plan && !tenant.copies.exist() {
+                copied.beginning.push(tenant.name.clone());
             }
             copied.records.push(tenant.name.clone());
         }
@@ -229,6 +232,8 @@ pub(super) fn unbacked_text(unbacked: &[UnbackedSla]) -> String {
 #[derive(Default)]
 struct Copied {
     sessions: Vec<String>,
+    /// Those that get their first copies, which the older regions receive too.
+    beginning: Vec<String>,
     records: Vec<String>,
 }
 
@@ -243,7 +248,7 @@ impl Copied {
         Ok(Survey::read(context, servers).await?.copied(others + 1))
     }
 
-    fn lines(&self, region: &str) -> [String; 3] {
+    fn lines(&self, region: &str) -> Vec<String> {
         let names = |tenants: &[String]| {
             if tenants.is_empty() {
                 "no tenant".to_owned()
@@ -251,7 +256,7 @@ impl Copied {
                 tenants.join(", ")
             }
         };
-        [
+        let mut lines = vec![
             format!(
                 "{region} will store copies of the sessions of: {}",
                 names(&self.sessions)
@@ -263,7 +268,17 @@ impl Copied {
             format!(
                 "to keep a tenant out of {region}, pin it before the region's nodes join: `pspd tenant set NAME --regions LIST`"
             ),
-        ]
+        ];
+        if !self.beginning.is_empty() {
+            let first = names(&self.beginning);
+            lines.insert(
+                1,
+                format!(
+                    "all other regions will also begin to store copies of the sessions of: {first}"
+                ),
+            );
+        }
+        lines
     }
 }
 
@@ -274,7 +289,7 @@ pub(super) async fn preview(
     region: &str,
 ) -> Result<(), Problem> {
     let copied = Copied::read(context, servers, region).await?;
-    let json = json!({"name": region, "sessionsOf": copied.sessions, "recordsOf": copied.records});
+    let json = json!({"name": region, "sessionsOf": copied.sessions, "firstCopiesOf": copied.beginning, "recordsOf": copied.records});
     output::text(&copied.lines(region).join("\n"), &json, context.output())
 }
 
@@ -339,6 +354,10 @@ mod tests {
         assert_eq!(survey().copied(2).sessions, ["backed", "old"]);
         let third = survey().copied(3);
         assert_eq!(third.sessions, ["backed", "old", "plain"]);
+        assert_eq!(
+            third.lines("ap")[1],
+            "all other regions will also begin to store copies of the sessions of: plain"
+        );
         assert_eq!(third.records, ["free", "backed", "old", "own", "plain"]);
     }
 }

@@ -225,9 +225,8 @@ impl Default for StorageLimits {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct KeysConfig {
-    /// For how long a node that is cut off from the cluster accepts API keys by its own copy. After that, it refuses
-    /// all keys of tenants with 503 `auth_stale`. A key that was revoked elsewhere may work here for this long. The
-    /// limit also applies to an isolated region, unless `pspd region serve` lifts it.
+    /// How long an isolated node or region accepts tenants' API keys, even those revoked elsewhere. After that, it
+    /// responds with 503 `auth_stale`. `pspd region serve` lifts the limit for a region.
     /// Default: `15m`.
     pub auth_max_age: Span,
 }
