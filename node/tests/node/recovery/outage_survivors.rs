@@ -9,7 +9,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::support::process::Process;
-use crate::support::{assert_contains, dev};
+use crate::support::{AP, EU, US, assert_contains, dev, region_status};
 
 const LOGINS: usize = 30;
 
@@ -45,7 +45,15 @@ impl Site {
         let cluster = dev().with_argument("--regions=eu,us,ap");
         let cluster = cluster.with_setting("cluster.shards=1").start().await;
         cluster.run("tenant set payg --copies geo-sync --failover automatic");
-        Self::filled(cluster).await
+        let site = Self::filled(cluster).await;
+        // A write waits only for the successor. The third region gets it a moment later.
+        for (from, to) in [(EU, "ap"), (US, "eu"), (AP, "us")] {
+            until("the third region has all copies", async || {
+                (region_status(&site.cluster, from)["following"][to]["backlog"] == 0).then_some(())
+            })
+            .await;
+        }
+        site
     }
 
     /// The first answer that is no refusal to serve. It must be a success.
