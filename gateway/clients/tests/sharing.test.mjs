@@ -209,6 +209,7 @@ test('four workers of Playwright Test log in once, and pass across a rotation', 
   for (const part of ['package.json', 'dist']) {
     await cp(join(CLIENTS, 'js', part), join(cwd, 'node_modules/psp-edge', part), { recursive: true });
   }
+  await symlink(join(CLIENTS, 'js/node_modules'), join(cwd, 'node_modules/psp-edge/node_modules'));
   await cp(join(CLIENTS, 'tests/sharing/workers.spec.mjs'), join(cwd, 'workers.spec.mjs'));
   const command = 'node node_modules/@playwright/test/cli.js test --workers=4 --fully-parallel --timeout=150000';
   const output = await run(command.split(' '), { cwd, env: { ...cluster.env, SITE: site.url } });
