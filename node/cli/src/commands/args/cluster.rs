@@ -127,10 +127,9 @@ pub(crate) enum RegionCommand {
         region: String,
     },
     /// Let an isolated region serve its replicated sessions after a restart, and accept API keys beyond
-    /// `keys.auth_max_age`, even those revoked elsewhere.
-    ///
-    /// You confirm with this that no other region has taken over from it. Send it to a node of that region (`--admin`).
-    /// Never use it after a `failover`: what is written on both sides becomes conflicts.
+    /// `keys.auth_max_age`, even those revoked elsewhere. You confirm with this that no other region has taken over from
+    /// it. Send it to a node of that region (`--admin`). Never use it after a `failover`: what is written on both sides
+    /// becomes conflicts.
     Serve {
         /// Name of the region.
         region: String,
