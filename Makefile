@@ -1,7 +1,7 @@
 # What a person types. Each target first installs what a fresh Debian machine with Rust lacks, and says so.
 
 .DEFAULT_GOAL := help
-.PHONY: help run test full console compatibility billing backups version release dist deb image packages deb-test image-test fmt lint docs site chaos failures soak upgrade mutants fuzz figures kubernetes million bench bench-growth bench-peers
+.PHONY: help run test full console compatibility apps billing backups version release dist deb image packages deb-test image-test fmt lint docs site chaos failures soak upgrade mutants fuzz figures kubernetes million bench bench-growth bench-peers
 
 # Debian's ccache, if it is installed.
 export PATH := /usr/lib/ccache:$(PATH)
@@ -43,6 +43,11 @@ compatibility: ## Save a login with each browser tool, restore it with each othe
 	@.ci/setup build test
 	$(BUILD_TESTED)
 	@.ci/clients compatibility $(TESTED)
+
+apps: ## Share a login among agents on twelve real applications, with both packages, and print the matrix (PSPD=path skips the build; ONLY="auth0 roundcube" chooses)
+	@.ci/setup $(if $(PSPD),,build) browser packages
+	$(BUILD_TESTED)
+	@PSPD=$(TESTED) .ci/apps
 
 billing: ## Play a year of use, spending caps and an upgrade, and compare each invoice with the documentation (PSPD=path skips the build; SEED repeats a run; ONLY="year caps" chooses)
 	@.ci/setup build test

@@ -1,0 +1,99 @@
+"""An agent with the Python package's synchronous API. It mirrors `agent.mjs`."""
+
+import json
+import os
+import sys
+import time
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+from playwright.sync_api import sync_playwright
+
+from psp_edge import PSP
+
+
+def take(page, job, action, id=""):
+    for step in job["steps"][action]:
+        if "goto" in step:
+            page.goto(job["url"] + step["goto"])
+        elif "fill" in step:
+            page.fill(step["fill"], step["value"])
+        elif "click" in step:
+            page.click(step["click"])
+        elif "wait" in step:
+            page.wait_for_selector(step["wait"], state="attached")
+        elif (value := page.evaluate(step["expect"].replace("$ID", id))) is not True:
+            raise RuntimeError(f"{action} failed: {value}")
+
+
+def log_in(page, job):
+    take(page, job, "login")
+    take(page, job, "leave")
+
+
+def work(context, job, result):
+    page = context.new_page()
+    end = time.monotonic() + job["seconds"]
+    while result["visits"] < job["visits"] or time.monotonic() < end:
+        take(page, job, "visit")
+        result["visits"] += 1
+        if "writer" in job:
+            id = f"{job['writer']}-{result['visits']}"
+            take(page, job, "write", id)
+            result["writes"].append(id)
+        # During `time.sleep`, Playwright's synchronous API would run no route handler.
+        page.wait_for_timeout(job["pause"] * 1000)
+        take(page, job, "leave")
+
+
+@contextmanager
+def with_file(browser, file, is_new):
+    saved = {"state": None, "tab": "{}"} if is_new else json.loads(Path(file).read_text())
+    with closing(browser.new_context(storage_state=saved["state"])) as context:
+        if saved["tab"] != "{}":
+            context.add_init_script(f"if (!sessionStorage.length) Object.assign(sessionStorage, {saved['tab']})")
+        yield context
+        tab = context.pages[0].evaluate("JSON.stringify(sessionStorage)")
+        draft = Path(f"{file}.{os.getpid()}")
+        draft.write_text(json.dumps({"state": context.storage_state(), "tab": tab}))
+        draft.replace(file)
+
+
+@contextmanager
+def saving(psp, browser, name):
+    with closing(browser.new_context()) as context:
+        yield context
+        psp.save(name, context)
+
+
+def context_for(psp, browser, job):
+    if "file" in job:
+        return with_file(browser, job["file"], job["task"] == "login")
+    if job["task"] == "work":
+        return psp.use(job["name"], browser)
+    if job["task"] == "login-and-work":
+        return psp.use(job["name"], browser, url=job["url"], login=lambda page: log_in(page, job))
+    return saving(psp, browser, job["name"])
+
+
+def run(browser, job):
+    result = {"visits": 0, "writes": [], "warnings": []}
+    psp = PSP(endpoint=job["endpoint"], on_warning=result["warnings"].append)
+    start = time.monotonic()
+    try:
+        with context_for(psp, browser, job) as context:
+            if job["task"] == "login":
+                log_in(context.new_page(), job)
+            else:
+                work(context, job, result)
+    except Exception as error:
+        result.update(error=f"{type(error).__name__}: {error}", code=getattr(error, "code", None))
+    return {**result, "seconds": time.monotonic() - start}
+
+
+with sync_playwright() as playwright:
+    browser = playwright.chromium.launch(executable_path=os.environ["CHROMIUM"])
+    print("{}", flush=True)
+    for line in sys.stdin:
+        print(json.dumps(run(browser, json.loads(line))), flush=True)
+    browser.close()

@@ -1,0 +1,54 @@
+// `better-auth` with a password and its default session.
+
+import { randomUUID } from 'node:crypto';
+import { importFrom } from '../support/install.mjs';
+import { STEPS, pageOf, sendHtml } from '../support/pages.mjs';
+import { PASSWORD, USER } from '../support/site.mjs';
+
+async function connect() {
+  return {
+    logIn: ({ username, password }) => fetch('/api/auth/sign-in/email', {
+      method: 'POST',
+      headers: { 'Content-Type': 'application/json' },
+      body: JSON.stringify({ email: `${username}@shop.example`, password }),
+    }),
+    read: () => fetch('/api/notes'),
+    write: (id) => fetch(`/api/notes?id=${id}`, { method: 'POST' }),
+  };
+}
+
+async function start(site) {
+  const { betterAuth } = await importFrom('better-auth', 'better-auth');
+  const { memoryAdapter } = await importFrom('better-auth', 'better-auth/adapters/memory');
+  const { fromNodeHeaders, toNodeHandler } = await importFrom('better-auth', 'better-auth/node');
+  const server = await site.serve();
+  const auth = betterAuth({
+    baseURL: site.url,
+    database: memoryAdapter({ user: [], session: [], account: [], verification: [] }),
+    databaseHooks: { session: { create: { after: async () => site.recordLogin() } } },
+    emailAndPassword: { enabled: true, autoSignIn: false },
+    secret: randomUUID(),
+    telemetry: { enabled: false },
+  });
+  await auth.api.signUpEmail({ body: { name: USER, email: `${USER}@shop.example`, password: PASSWORD } });
+  const handle = toNodeHandler(auth);
+  server.on('request', async (request, response) => {
+    const { pathname, searchParams } = new URL(request.url, site.url);
+    if (pathname === '/') return sendHtml(response, pageOf(connect));
+    if (pathname !== '/api/notes') return handle(request, response);
+    const session = await auth.api.getSession({ headers: fromNodeHeaders(request.headers) });
+    if (!session) return response.writeHead(401).end();
+    if (request.method === 'POST') site.recordWrite(searchParams.get('id'));
+    response.end('[]');
+  });
+}
+
+export default {
+  kind: 'no rotation',
+  needs: ['better-auth'],
+  // Nothing expires, so this only sets how long the agents work.
+  lifetime: 2,
+  rotates: false,
+  steps: STEPS,
+  start,
+};

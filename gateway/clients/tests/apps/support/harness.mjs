@@ -1,0 +1,97 @@
+// What the matrix and the measurement of speed have in common: the choice of what runs, the cluster and the agents.
+//
+// An application is a module in `sites`. Its default export has these fields:
+// - `kind`: how it keeps a login.
+// - `needs`: the folders of `packages` that it uses.
+// - `lifetime`: the seconds for which one of its credentials lasts.
+// - `start(site)`: starts it through a `Site`, and records its logins and accepted writes there.
+// - `steps`: what an agent does to `login`, to `visit` a page, to `write`, and before it may `leave` a page. A step is
+//   `{ goto: path }`, `{ fill: selector, value }`, `{ click: selector }`, `{ wait: selector }` or
+//   `{ expect: expression }`. The expression must give `true`, or else the reason. `$ID` in it is the write's id.
+// - `laterSeconds`: the pause before the later agent. Default: one lifetime. It is less if an idle session expires.
+// - `rotates` and `isPortable`: both default to true.
+
+import { readdirSync } from 'node:fs';
+import { startCluster } from '../../support/cluster.mjs';
+import { Agent, PACKAGES } from './agents.mjs';
+import { install } from './install.mjs';
+import { Site } from './site.mjs';
+
+const APPS = readdirSync(new URL('../sites', import.meta.url))
+  .filter((file) => file.endsWith('.mjs'))
+  .map((file) => file.slice(0, -'.mjs'.length));
+
+async function loadApp(name) {
+  const { default: app } = await import(`../sites/${name}.mjs`);
+  return { name, laterSeconds: app.lifetime, rotates: true, isPortable: true, ...app };
+}
+
+function refuse(message) {
+  console.error(`apps: ${message}`);
+  process.exit(2);
+}
+
+/** The words of an environment variable. */
+export function chosen(variable, allowed, defaults = allowed) {
+  const words = process.env[variable]?.match(/\S+/g) ?? defaults;
+  const unknown = words.find((word) => !allowed.includes(word));
+  if (unknown) refuse(`${variable} has "${unknown}". Choose from: ${allowed.join(' ')}`);
+  return words;
+}
+
+/** The positive whole number in an environment variable. */
+export function countIn(variable, fallback) {
+  const count = Number(process.env[variable] || fallback);
+  if (!Number.isInteger(count) || count < 1) refuse(`${variable} is "${process.env[variable]}". Give 1 or more`);
+  return count;
+}
+
+export function printTable(rows) {
+  const widths = rows[0].map((_, column) => Math.max(...rows.map((row) => row[column].length)));
+  console.log();
+  for (const row of rows) console.log(row.map((cell, column) => cell.padEnd(widths[column])).join('  ').trimEnd());
+}
+
+/** The error, warnings and other output of a job, as lines. */
+export function remarksOf(label, { error, code, visits, warnings, stderr }) {
+  return [
+    ...(error ? [`${label}, after ${visits} loads: ${error}${code ? ` (${code})` : ''}`] : []),
+    ...warnings.map((warning) => `${label} warned: ${warning}`),
+    ...(stderr ? [`${label} printed: ${stderr}`] : []),
+  ];
+}
+
+/**
+ * Starts the chosen applications, one at a time, and calls `test` for each with each chosen package. With `isParallel`,
+ * the packages run at the same time, each with its own copy of the application.
+ */
+export async function forEachApp({ defaults = APPS, agentCount, isParallel = false }, test) {
+  const [names, packages] = [chosen('ONLY', APPS, defaults), chosen('PACKAGES', PACKAGES)];
+  const apps = await Promise.all(names.map(loadApp));
+  new Set(apps.flatMap((app) => app.needs)).forEach((set) => install(set));
+
+  const cluster = await startCluster(1);
+  const teamOf = (packageName) => Array.from({ length: agentCount }, () => new Agent(packageName, cluster.env));
+  const teams = new Map(packages.map((packageName) => [packageName, teamOf(packageName)]));
+  async function testAll(packageNames) {
+    for (const app of apps) {
+      const site = await Site.start(app);
+      const job = { url: site.url, steps: app.steps, endpoint: cluster.env.PSP_ENDPOINT };
+      try {
+        for (const packageName of packageNames) {
+          await test({ app, site, packageName, agents: teams.get(packageName), job });
+        }
+      } finally {
+        await site.stop();
+      }
+    }
+  }
+  try {
+    const lanes = isParallel ? packages.map((packageName) => [packageName]) : [packages];
+    const outcomes = await Promise.allSettled(lanes.map(testAll));
+    for (const { status, reason } of outcomes) if (status === 'rejected') throw reason;
+  } finally {
+    await Promise.all([...teams.values()].flat().map((agent) => agent.stop()));
+    await cluster.stop();
+  }
+}

@@ -1,0 +1,92 @@
+// A running application, and what it has counted.
+
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import http from 'node:http';
+import { connect } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { until } from '../../../../../chaos-tests/browser/cluster.mjs';
+
+/** The one account of every application. */
+export const [USER, PASSWORD] = ['alice', 'correct-horse-battery'];
+
+/** What the `start` of an application gets. `stop` ends everything that was started through it. */
+export class Site {
+  folder = mkdtempSync(join(tmpdir(), 'apps-'));
+  /** A file with one line for each login and each accepted write. Programs find it in the variable EVENTS. */
+  #events = join(this.folder, 'events');
+  #endings = [];
+  /** The origin of the application. */
+  url;
+
+  static async start(app) {
+    const site = new Site();
+    site.resetCounts();
+    try {
+      await app.start(site);
+    } catch (error) {
+      await site.stop();
+      throw error;
+    }
+    return site;
+  }
+
+  recordLogin() {
+    appendFileSync(this.#events, 'login\n');
+  }
+
+  recordWrite(id) {
+    appendFileSync(this.#events, `write ${id}\n`);
+  }
+
+  resetCounts() {
+    writeFileSync(this.#events, '');
+  }
+
+  /** The number of logins, and the id of each accepted write, as often as it was accepted. */
+  counts() {
+    const lines = readFileSync(this.#events, 'utf8').split('\n');
+    const writes = lines.filter((line) => line.startsWith('write ')).map((line) => line.slice('write '.length));
+    return { logins: lines.filter((line) => line === 'login').length, writes };
+  }
+
+  /** Makes a server listen on a free port, and returns the port. */
+  async listen(server) {
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    this.#endings.push(() => server.close().closeAllConnections?.());
+    return server.address().port;
+  }
+
+  /** Starts the application's HTTP server, without a handler, and sets `url`. */
+  async serve() {
+    const server = http.createServer();
+    this.url = `http://localhost:${await this.listen(server)}`;
+    return server;
+  }
+
+  /** Starts the application as a program, and sets `url`. `commandFor` gets the address that it must listen on. */
+  async spawn(commandFor, env) {
+    const placeholder = await this.serve();
+    const { port } = placeholder.address();
+    await once(placeholder.close(), 'close');
+    const [program, ...args] = commandFor(`127.0.0.1:${port}`);
+    const options = { cwd: this.folder, env: { ...process.env, EVENTS: this.#events, ...env } };
+    const child = spawn(program, args, { ...options, stdio: ['ignore', 'ignore', 'inherit'] });
+    const ended = once(child, 'exit');
+    this.#endings.push(() => child.kill() && ended);
+    await until(`${program} listens`, async () => {
+      if (child.exitCode !== null) return true;
+      const socket = connect(port, '127.0.0.1');
+      await once(socket, 'connect');
+      return socket.destroy();
+    });
+    if (child.exitCode !== null) throw new Error(`${program} ended with ${child.exitCode}`);
+  }
+
+  async stop() {
+    for (const end of this.#endings.reverse()) await end();
+    rmSync(this.folder, { recursive: true, force: true });
+  }
+}
