@@ -68,9 +68,8 @@ before(async () => {
   }
   const commit = 'git init -q && git add . && git commit -qm Packages';
   await run(['sh', '-c', commit], { cwd: join(folder, 'repository'), env: AUTHOR });
-  // Side by side, because that takes half the time. The browsers then run one after another.
-  for (const way of ways) way.installed = install(way);
-  await Promise.allSettled(ways.map(({ installed }) => installed));
+  // In turn: an install from Git compiles the package, and on two CPUs it would take most of its time limit.
+  for (const way of ways) await Promise.allSettled([(way.installed = install(way))]);
 });
 
 after(async () => {
