@@ -6,6 +6,7 @@ mod auth;
 mod client;
 mod contract;
 mod corpus;
+mod credentials;
 mod fake;
 mod fake_activity;
 mod fake_sharing;
