@@ -28,6 +28,7 @@ use crate::auth::Identity;
 use crate::body::{self, ReceivedBody};
 use crate::error::{ApiError, Code};
 use crate::etag::{self, Condition, Tag};
+use crate::headers::PREFER;
 use crate::media::{self, Accepts};
 use crate::negotiate::{self, Coding};
 use crate::query::Query;
@@ -40,8 +41,6 @@ pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempote
 pub(crate) const CONSISTENCY: HeaderName = HeaderName::from_static("psp-consistency");
 /// `PSP-Console`.
 pub(crate) static PAGE_SECRET: HeaderName = HeaderName::from_static("psp-console");
-/// `Prefer`.
-pub(crate) const PREFER: HeaderName = HeaderName::from_static("prefer");
 /// Longest `Idempotency-Key`, in bytes.
 pub(crate) const MAX_IDEMPOTENCY_KEY: usize = 255;
 /// A larger body extends the deadline by one second for each of so many bytes.

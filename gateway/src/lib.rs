@@ -41,6 +41,7 @@ mod export_request;
 mod form_cache;
 mod guard;
 mod head_timer;
+mod headers;
 mod http3;
 mod identity_provider;
 mod key_text;

@@ -212,6 +212,9 @@ impl Server {
         // Panics are caught here, so that the call counts as failed and is given back to the tenant's day.
         let mut outcome = catch_panic(carried_out).await;
         if let Ok(response) = &mut outcome {
+            if admitted.has_deposit {
+                self.app.call_limits.return_deposit(&identity, response);
+            }
             for warning in &warnings {
                 append_warning(response.headers_mut(), warning);
             }
@@ -274,6 +277,8 @@ async fn admit(
     }
     let taken = if is_control {
         app.call_limits.take_control(&caller).await
+    } else if let Some(call) = route.operation.coordination.of(parts) {
+        Box::pin(app.call_limits.take_coordination(&caller, call)).await
     } else {
         app.call_limits.take(&caller).await
     };

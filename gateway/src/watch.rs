@@ -124,8 +124,8 @@ pub enum ChangeMessage {
     Updated {
         /// The content's version.
         version: Version,
-        /// The document.
-        document: Bytes,
+        /// The document, unless the watch has none.
+        document: Option<Bytes>,
         /// Whether versions before this one may have been skipped.
         resync: bool,
     },
@@ -176,6 +176,9 @@ impl ChangeMessage {
             session: None,
         };
         let mut out = api::to_text(&head).into_bytes();
+        let Some(document) = document else {
+            return out;
+        };
         out.pop();
         out.extend_from_slice(b",\"session\":");
         // JSON allows line breaks only between tokens, so replacing them by spaces is safe.
@@ -265,7 +268,7 @@ mod tests {
     #[test]
     fn a_change_is_one_line_of_json_with_the_document() {
         let version = Version::FIRST;
-        let document = Bytes::from_static(b"{\"a\":\n1.0}");
+        let document = Some(Bytes::from_static(b"{\"a\":\n1.0}"));
         let news = ChangeMessage::Updated {
             version,
             document,

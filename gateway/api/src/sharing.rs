@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::document::StorageState;
+
 /// A request for a session's lock.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -38,13 +40,37 @@ pub struct Lock {
 }
 
 /// The lock that the client holds.
-#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 pub struct HeldLock {
     /// The value for `PSP-Lock`.
     pub token: String,
     /// Its holder and its end.
     #[serde(flatten)]
     pub lock: Lock,
+    /// Only in a grant: the failure that a holder has reported in the last two minutes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub failure: Option<LockFailure>,
+    /// Only in the grant of a turn, unless the name is free: the sites as of the grant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub sites: Option<Sites>,
+    /// Only beside `sites`, if the query's `since` is another version: the login of `sites.version`, as with
+    /// `format=playwright`. It is missing if that read has failed.
+    // `None` in the gateway, which appends the state as bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub state: Option<Box<StorageState>>,
+}
+
+/// Why an earlier holder has given up the lock.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct LockFailure {
+    /// The text of its release. It is empty for a key that may not see `holder`.
+    pub message: String,
+    /// The time since that release.
+    pub age_seconds: f64,
 }
 
 /// The sites of a session, and its lock.
@@ -107,6 +133,12 @@ pub struct Site {
     pub refresh: Vec<String>,
     /// All sites of its group. It is empty without a group.
     pub group: Vec<String>,
+    /// The names of cookies that agents have seen rotate.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rotating: Vec<String>,
+    /// The names of cookies that agents have seen stay the same.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steady: Vec<String>,
 }
 
 /// The settings of a site. Each list adds to the stored one, and an empty list clears it.
@@ -119,6 +151,10 @@ pub struct SiteInput {
     pub refresh: Option<Vec<String>>,
     /// The sites that share one login with it.
     pub group: Option<Vec<String>>,
+    /// The names of cookies that the site rotates. They leave `steady`.
+    pub rotating: Option<Vec<String>>,
+    /// The names of cookies that it does not rotate. Those in `rotating` are not added.
+    pub steady: Option<Vec<String>>,
 }
 
 /// What an agent has seen at a site.

@@ -83,6 +83,7 @@ impl CallLimits {
         Ok(Admitted {
             daily_call: None,
             is_counted: false,
+            has_deposit: false,
             permit: Arc::new(permit),
         })
     }

@@ -6,6 +6,7 @@
 //! | `daily_limit.rs` | calls of a tenant in a day, over all nodes |
 //! | `fair_queue.rs` | fair scheduling when several tenants use this node |
 //! | `console.rs` | the console's allowance, which replaces the limits of calls |
+//! | `coordination.rs` | the allowance for sharing a login, which does the same |
 //! | `call_counts.rs` | counts of answered calls |
 //! | `spending_cap.rs` | the spending cap before format 13, checked when a session is created |
 //!
@@ -18,6 +19,7 @@
 
 pub(crate) mod call_counts;
 mod console;
+pub(crate) mod coordination;
 pub(crate) mod daily_limit;
 pub(crate) mod fair_queue;
 pub(crate) mod rate_limit;
@@ -93,6 +95,8 @@ pub(crate) struct Admitted {
     pub(crate) daily_call: Option<DailyCall>,
     /// Whether the call counts in the tenant's usage and SLA.
     pub(crate) is_counted: bool,
+    /// Whether the call has used the reserve of a lock's holder: see [`CallLimits::return_deposit`].
+    pub(crate) has_deposit: bool,
     /// The run permit. It is released while the request waits for another region.
     pub(crate) permit: Arc<TenantPermit>,
 }
@@ -116,6 +120,7 @@ pub(crate) struct CallLimits {
     /// Rate limits of audited changes.
     change_rates: RateLimiter<TenantId>,
     console: console::ConsoleRates,
+    coordination: coordination::CoordinationRates,
     daily_limits: Arc<DailyLimits>,
     ledger: LedgerClient,
     fair_queue: FairQueue,
@@ -131,6 +136,7 @@ impl CallLimits {
             control_rates: RateLimiter::default(),
             change_rates: RateLimiter::default(),
             console: console::ConsoleRates::default(),
+            coordination: coordination::CoordinationRates::default(),
             daily_limits: Arc::default(),
             ledger,
             // One tenant may have half of the request places waiting. The rest is for others.
@@ -148,6 +154,10 @@ impl CallLimits {
     /// calls of one key use up nothing of its tenant's limit.
     pub(crate) fn check_rate(&self, caller: &Identity) -> Result<(), ApiError> {
         self.check_key_rate(caller)?;
+        self.check_tenant_rate(caller)
+    }
+
+    fn check_tenant_rate(&self, caller: &Identity) -> Result<(), ApiError> {
         let limits = caller.access.limits;
         self.tenant_rates
             .take(caller.tenant, limits.calls_per_second, limits.burst)
@@ -183,7 +193,13 @@ impl CallLimits {
 
     /// Applies the limits of a request: rate, daily limit if the tenant has one, and a run permit.
     pub(crate) async fn take(&self, caller: &Identity) -> Result<Admitted, ApiError> {
-        self.check_rate(caller)?;
+        self.check_key_rate(caller)?;
+        self.take_of_tenant(caller).await
+    }
+
+    /// The same for a call that has passed the rate limit of its key.
+    async fn take_of_tenant(&self, caller: &Identity) -> Result<Admitted, ApiError> {
+        self.check_tenant_rate(caller)?;
         let tenant = caller.tenant;
         let mut daily_call = match caller.access.limits.calls_per_day {
             None => None,
@@ -196,6 +212,7 @@ impl CallLimits {
         Ok(Admitted {
             daily_call,
             is_counted: true,
+            has_deposit: false,
             permit: Arc::new(permit),
         })
     }
@@ -217,6 +234,7 @@ impl CallLimits {
             Ok(Admitted {
                 daily_call: None,
                 is_counted: true,
+                has_deposit: false,
                 permit: Arc::new(self.fair_queue.acquire_now(caller.tenant)),
             })
         })

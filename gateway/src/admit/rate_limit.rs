@@ -67,6 +67,15 @@ impl<W: Copy + Eq + Hash> RateLimiter<W> {
             reset: over,
         })
     }
+
+    /// Puts back one call that was taken at this `rate`.
+    pub(crate) fn give_back(&self, caller: W, rate: u32) {
+        if let Some(at) = self.0.lock().full_at.get_mut(&caller) {
+            *at = at
+                .checked_sub(Duration::from_secs(1) / rate.max(1))
+                .unwrap_or(*at);
+        }
+    }
 }
 
 #[cfg(test)]

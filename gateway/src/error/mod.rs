@@ -38,6 +38,8 @@ struct Inner {
     text: Cow<'static, str>,
     details: Details,
     headers: HeaderMap,
+    /// For [`Code::Locked`]: whether the lock is a turn.
+    is_turn: bool,
 }
 
 impl From<Code> for ApiError {
@@ -47,6 +49,7 @@ impl From<Code> for ApiError {
             text: Cow::Borrowed(code.text()),
             details: Details::default(),
             headers: HeaderMap::new(),
+            is_turn: false,
         }))
     }
 }

@@ -10,14 +10,28 @@ use super::{ApiError, Code};
 /// Most locks are released long before their end, so `Retry-After` does not name that.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
+impl ApiError {
+    /// Whether a turn has refused the request.
+    pub(crate) const fn is_turn(&self) -> bool {
+        self.0.is_turn
+    }
+}
+
 impl From<SharingRefusal> for ApiError {
     fn from(refusal: SharingRefusal) -> Self {
         match refusal {
-            SharingRefusal::Locked { holder, until } => Self::retry(Code::Locked, RETRY_AFTER)
-                .with(|details| {
+            SharingRefusal::Locked {
+                holder,
+                is_turn,
+                until,
+            } => {
+                let mut error = Self::retry(Code::Locked, RETRY_AFTER);
+                error.0.is_turn = is_turn.0;
+                error.with(|details| {
                     details.holder = Some(holder);
                     details.expires = Some(format_date(until));
-                }),
+                })
+            }
             SharingRefusal::LockLost => Code::LockLost.into(),
             SharingRefusal::BaseTooOld => Code::BaseTooOld.into(),
             SharingRefusal::OutdatedGeneration { current } => Self::from(Code::OutdatedGeneration)

@@ -19,6 +19,7 @@ use crate::body::ReceivedBody;
 use crate::call::{Call, new_request_id};
 use crate::error::{ApiError, Code};
 use crate::etag::Format;
+use crate::headers::REPLAYED;
 use crate::respond::{Answer, append_warning};
 use crate::tenancy;
 
@@ -159,7 +160,7 @@ pub(super) async fn erase(call: Call) -> Result<Response, ApiError> {
     let mut response = answer(&call, &erased).await?;
     if replayed {
         let headers = response.headers_mut();
-        headers.insert(sessions::REPLAYED, HeaderValue::from_static("true"));
+        headers.insert(REPLAYED, HeaderValue::from_static("true"));
     }
     Ok(response)
 }

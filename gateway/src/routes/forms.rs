@@ -46,14 +46,7 @@ impl View {
             None => return Ok(Self::Tagged(Format::Psp)),
             Some(name) => match form_named(name) {
                 Some(Form::Psp) => return Ok(Self::Tagged(Format::Psp)),
-                Some(Form::Playwright) => {
-                    let encoding = query.get("version").map(encoding).transpose()?;
-                    if flag(call, "whole")? {
-                        Output::WholeState(encoding)
-                    } else {
-                        Output::Playwright(encoding)
-                    }
-                }
+                Some(Form::Playwright) => return Self::playwright(call),
                 Some(Form::Puppeteer) => Output::Puppeteer,
                 Some(Form::Selenium) => match query.get("url") {
                     Some(url) => return Ok(Self::SeleniumAt(address(url)?)),
@@ -70,6 +63,17 @@ impl View {
                     ));
                 }
             },
+        };
+        Ok(Self::Tagged(Format::Tool(output)))
+    }
+
+    /// Playwright's form, with the query's `version` and `whole`.
+    pub(super) fn playwright(call: &Call) -> Result<Self, ApiError> {
+        let encoding = call.query()?.get("version").map(encoding).transpose()?;
+        let output = if flag(call, "whole")? {
+            Output::WholeState(encoding)
+        } else {
+            Output::Playwright(encoding)
         };
         Ok(Self::Tagged(Format::Tool(output)))
     }

@@ -6,6 +6,7 @@
 //! | `reads`, `lists` | version 2: read, stats; list, search |
 //! | `forms` | for these routes: the forms of tools |
 //! | `named_writes` | for these routes: writes by name |
+//! | `submit` | for these routes: passes a write to the store, and waits for turns |
 //! | `sharing` | locks, sites, refreshes and reports of health |
 //! | `names` | gives a session a name |
 //! | `expiry` | warns that a restored or named session is expired |
@@ -58,6 +59,7 @@ mod rollback;
 mod route;
 mod sessions;
 mod sharing;
+mod submit;
 mod table;
 mod tenants;
 mod v1;

@@ -7,9 +7,10 @@ use model::name::SessionName;
 
 use super::sessions::{cap_to_check, check_spending};
 use crate::address::{by_name, visible};
-use crate::call::{Call, PREFER};
+use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::etag::{self, Condition};
+use crate::headers::{PREFER, has_preference};
 
 /// Whether the request is a `PUT` by name with `If-None-Match: *`. The header has no meaning for other changes.
 pub(super) fn only_creates(call: &Call) -> Result<bool, ApiError> {
@@ -106,7 +107,5 @@ pub(super) const STRICT: &str = "handling=strict";
 
 /// Whether `Prefer` has this preference.
 pub(super) fn prefers(call: &Call, preference: &str) -> Result<bool, ApiError> {
-    let value = call.header(&PREFER)?.unwrap_or_default();
-    let mut parts = value.split([',', ';']);
-    Ok(parts.any(|part| part.trim().eq_ignore_ascii_case(preference)))
+    Ok(call.header(&PREFER)?.is_some() && has_preference(&call.parts.headers, preference))
 }

@@ -8,6 +8,7 @@ use model::tenant::service::Tenancy;
 
 use super::openapi::parts::{Header, Parameter};
 use super::openapi::schemas::Content;
+use crate::admit::coordination::Coordination;
 use crate::error::{ApiError, Code};
 use crate::query::Query;
 
@@ -43,6 +44,8 @@ pub struct Operation {
     pub(super) since: Option<Format>,
     /// Whether it takes the console's cookie.
     pub console: ConsoleUse,
+    /// Which of its calls have the allowance for sharing a login.
+    pub(crate) coordination: Coordination,
 }
 
 /// An answer that is no error.
@@ -66,6 +69,7 @@ impl Operation {
             errors: &[],
             since: None,
             console: ConsoleUse::Refused,
+            coordination: Coordination::Never,
         }
     }
 
@@ -107,6 +111,11 @@ impl Operation {
 
     pub(super) const fn console(mut self, console: ConsoleUse) -> Self {
         self.console = console;
+        self
+    }
+
+    pub(super) const fn coordination(mut self, coordination: Coordination) -> Self {
+        self.coordination = coordination;
         self
     }
 

@@ -19,24 +19,28 @@ use tokio::time::timeout_at;
 
 use super::birth;
 use super::forms::{self, render};
-use super::named_writes::{STRICT, only_creates, prefers, write_named};
+use super::named_writes::{STRICT, only_creates, prefers};
 use super::reads::fetch;
 use super::sharing::input::lock_token;
+use super::sharing::locks;
 use super::sharing::saves::{self, SiteOptions};
+use super::submit::{Target, submit};
 use crate::address::Address;
 use crate::answers::{self, outcome};
 use crate::body::ReceivedBody;
-use crate::call::{CONSISTENCY, Call, new_request_id};
+use crate::call::{CONSISTENCY, Call, IDEMPOTENCY_KEY, new_request_id};
 use crate::error::{ApiError, Code};
 use crate::etag::Format;
+use crate::headers::{LOCK, REPLAYED};
 use crate::media::{self, Accepts};
 use crate::respond::{Answer, empty, insert_name};
 
 const PREFERENCE_APPLIED: HeaderName = HeaderName::from_static("preference-applied");
 const LEADER: HeaderName = HeaderName::from_static("psp-leader");
-pub(super) const REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
 /// The preference for writing nothing if the session has the content already.
 const SKIP_UNCHANGED: &str = "skip-unchanged";
+/// The preference for releasing the lock after a save.
+const RELEASE: &str = "release";
 
 /// How long the store may still report the result after a write's deadline. Then the answer is 504.
 pub(super) const RESULT_GRACE: std::time::Duration = std::time::Duration::from_millis(500);
@@ -114,12 +118,19 @@ pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
         forms::check_login(document.clone()).await?;
     }
     let (session, op) = (Some(address), WriteOp::Put(Blob(document)));
+    let releases = call.parts.headers.contains_key(LOCK) && prefers(&call, RELEASE)?;
     let change = Write {
         replaces_login: storage.is_some() || asks_to_replace,
+        // A retry finds its lock released, so only the stored key can make it succeed.
+        stores_key: releases && call.parts.headers.contains_key(IDEMPOTENCY_KEY),
         sites,
         ..Write::new(session, op, body)
     };
     let mut done = write(&call, change).await?;
+    if releases && Box::pin(locks::release_after_save(&call)).await {
+        let applied = HeaderValue::from_static(RELEASE);
+        done.headers.append(PREFERENCE_APPLIED, applied);
+    }
     let has_created = done.reply.version == Version::FIRST && !done.reply.report.is_skipped;
     if is_empty {
         warnings.push(Imported::empty_warning(has_created).to_owned());
@@ -209,6 +220,7 @@ pub(super) async fn clean(call: Call) -> Result<Response, ApiError> {
         .await
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub(super) struct Write {
     /// `None` for a new session.
     session: Option<Address>,
@@ -218,6 +230,8 @@ pub(super) struct Write {
     replaces_login: bool,
     /// See [`WriteOptions::ignores_lock`].
     ignores_lock: bool,
+    /// Whether the write must store its idempotency key, and so is never skipped.
+    stores_key: bool,
     sites: Option<Box<SiteOptions>>,
 }
 
@@ -229,6 +243,7 @@ impl Write {
             body,
             replaces_login: false,
             ignores_lock: false,
+            stores_key: false,
             sites: None,
         }
     }
@@ -334,34 +349,29 @@ pub(super) async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite,
         options: Added(WriteOptions {
             wants_report,
             replaces_login: write.replaces_login,
-            predecessor: None,
             by: Some(call.caller.actor()),
-            skip_unchanged: has_body && prefers(call, SKIP_UNCHANGED)? && !prefers(call, STRICT)?,
+            skip_unchanged: has_body
+                && !write.stores_key
+                && prefers(call, SKIP_UNCHANGED)?
+                && !prefers(call, STRICT)?,
             lock: lock_token(call)?,
             ignores_lock: write.ignores_lock,
             no_delete: call.caller.access.no_delete,
             by_site: write.sites.as_ref().map(|sites| sites.by_site.clone()),
+            ..WriteOptions::default()
         }),
         scope: call.caller.access.scope.clone(),
     };
-    let end = if creates {
-        deadline.at
-    } else {
-        deadline.latest
+    let target = match write.session {
+        None => Target::New,
+        Some(Address::Id(_)) => Target::Id,
+        Some(Address::Name(name)) => Target::Name {
+            name,
+            only_creates,
+            base_session: write.sites.and_then(|sites| sites.base_session),
+        },
     };
-    let applied = async {
-        match write.session {
-            Some(Address::Name(name)) => {
-                let base = write.sites.and_then(|sites| sites.base_session);
-                Box::pin(write_named(call, name, request, only_creates, base)).await
-            }
-            Some(Address::Id(_)) | None => {
-                Ok(call.app.sessions.write(request, call.permit()).await?)
-            }
-        }
-    };
-    let reply = timeout_at(end + RESULT_GRACE, pin!(applied)).await;
-    let mut reply = reply.map_err(|_late| ApiError::from(Code::OutcomeUnknown))??;
+    let mut reply = pin!(submit(call, &target, request, deadline)).await?;
     drop(write.body);
     call.note_use(reply.session, UseKind::Write);
     if creates && reply.replayed && reply.stored.is_none() && !minimal {

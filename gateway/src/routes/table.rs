@@ -32,11 +32,12 @@ use model::format::Format;
 use super::handler::Handler;
 use super::openapi::parts::{
     AFTER_GENERATION, AFTER_RECORD, AS_OF, BASE, BEFORE_RECORD, BREAK_LOCK, CONFLICT, CONSISTENCY,
-    CURSOR, ETAG, EXPORT_FORMAT, FIRST_DAY, FROM_VERSION, GENERATIONS, HEALTH_FILTER, IDEMPOTENCY,
-    IF_MATCH, IF_NONE_MATCH, INPUT_FORMAT, INPUT_URL, KEPT, LABEL, LAST_DAY, LAST_EVENT_ID, LEADER,
-    LIMIT, LOCATION, LOCK, MEMBER, NAME, OF_MONTH, OF_SITE, OFFSET, ONLY_CREATE, OUTPUT_FORMAT,
-    PARTIAL, PLAYWRIGHT, PREFER, PREFIX, REFRESH, REPLACE, SEARCH_LIMIT, SEEN, SHARING, SINCE,
-    SITE_FILTER, SITE_GROUP, SITES, STALENESS, TAG, TICKET, TOKEN, UNUSABLE, URL, WARNING, WHOLE,
+    CURSOR, ETAG, EXPORT_FORMAT, FAILURE, FIRST_DAY, FROM_VERSION, GENERATIONS, HEALTH_FILTER,
+    IDEMPOTENCY, IF_MATCH, IF_NONE_MATCH, INPUT_FORMAT, INPUT_URL, INTERRUPTED, KEPT, LABEL,
+    LAST_DAY, LAST_EVENT_ID, LEADER, LIMIT, LOADED, LOCATION, LOCK, MEMBER, NAME, OF_MONTH,
+    OF_SITE, OFFSET, ONLY_CREATE, OUTPUT_FORMAT, PARTIAL, PLAYWRIGHT, PREFER, PREFER_ROTATION,
+    PREFER_TURN, PREFIX, REFRESH, REPLACE, SEARCH_LIMIT, SEEN, SHARING, SINCE, SITE_FILTER,
+    SITE_GROUP, SITES, STALENESS, TAG, TICKET, TOKEN, UNUSABLE, URL, WARNING, WHOLE, WITH_DOCUMENT,
     WITH_HEALTH,
 };
 use super::openapi::schemas::{
@@ -51,6 +52,7 @@ use super::{
     activity, browsers, changes, conflicts, edges, entries, erase, health, home, lists, names,
     reads, revisions, rollback, sessions, tenants, v1, watch, webhooks,
 };
+use crate::admit::coordination::Coordination::{Always, Finishing, Load, Save};
 use crate::auth::Permission;
 use crate::console::{invitations, links, sign_in, sso};
 
@@ -155,14 +157,14 @@ pub const ROUTES: &[Route] = rows! {
         .parameters(&[INPUT_FORMAT, INPUT_URL, IDEMPOTENCY, PREFER, SEEN]).optional_body(input_forms)
         .answer(201, outcome!(Written, Created), &[LOCATION, ETAG, TOKEN, LEADER]).errors(&[402, 451]);
     GET "/api/v2/sessions/{id}" READ_SESSION Direct Handler::Read,
-        readSession "Returns a session."
-        .parameters(&[OUTPUT_FORMAT, PLAYWRIGHT, WHOLE, URL, CONSISTENCY, IF_NONE_MATCH, IF_MATCH, SEEN])
+        readSession "Returns a session.".coordination(Load)
+        .parameters(&[OUTPUT_FORMAT, PLAYWRIGHT, WHOLE, URL, CONSISTENCY, IF_NONE_MATCH, IF_MATCH, SEEN, PREFER_ROTATION])
         .answer(200, output_forms, &[ETAG, TOKEN, STALENESS, NAME, WARNING])
         .answer(304, nothing, &[ETAG, TOKEN, STALENESS]);
     PUT "/api/v2/sessions/{id}" WRITE_SESSION Direct Handler::Put,
         updateSession "Replaces the fields that the body has, except null ones. With `@NAME`, it creates a missing session."
         .console(Counted).parameters(&[INPUT_FORMAT, INPUT_URL, REPLACE, IF_MATCH, ONLY_CREATE, IDEMPOTENCY, PREFER, SEEN,
-            LOCK, SITES, BASE, GENERATIONS, CONFLICT, REFRESH, SITE_GROUP]).body(input_forms)
+            LOCK, SITES, BASE, GENERATIONS, CONFLICT, REFRESH, SITE_GROUP]).body(input_forms).coordination(Save)
         .answer(200, outcome!(Written, Updated), &[ETAG, TOKEN, NAME, LEADER, KEPT])
         .answer(201, outcome!(Written, Created), &[LOCATION, ETAG, TOKEN, NAME, LEADER]).errors(&[423, 451]);
     PATCH "/api/v2/sessions/{id}" WRITE_SESSION Direct Handler::Patch,
@@ -226,39 +228,39 @@ pub const ROUTES: &[Route] = rows! {
         .answer(200, outcome!(Cleaned, Cleaned), &[ETAG, TOKEN, LEADER]).errors(&[423]);
     GET "/api/v2/sessions/{id}/events" READ_SESSION Waiting by_id!(watch::events),
         sessionEvents "Streams a session's changes as server-sent events. An event's id is the version, by name `VERSION@ID`."
-        .parameters(&[LAST_EVENT_ID, FROM_VERSION, WITH_HEALTH]).ok(events);
+        .parameters(&[LAST_EVENT_ID, FROM_VERSION, WITH_HEALTH, WITH_DOCUMENT, PREFER_ROTATION]).ok(events).coordination(Load);
     POST "/api/v2/sessions/{id}/lock" WRITE_SESSION Direct sharing!(locks::acquire),
         lockSession "Takes the lock of a session or of a free name, or waits for it.".since(Format::SHARING)
-        .parameters(&[TICKET]).optional_body(json::<LockInput>)
+        .parameters(&[TICKET, PREFER_TURN, LOADED, PLAYWRIGHT, WHOLE]).optional_body(json::<LockInput>).coordination(Always)
         .answer(200, json::<HeldLock>, &[SHARING, NAME, LEADER]).errors(&[423, 451]);
     PUT "/api/v2/sessions/{id}/lock" WRITE_SESSION Direct sharing!(locks::renew),
-        renewLock "Renews a lock.".since(Format::SHARING).parameters(&[LOCK, TICKET])
+        renewLock "Renews a lock.".since(Format::SHARING).parameters(&[LOCK, TICKET]).coordination(Finishing)
         .optional_body(json::<RenewalInput>).answer(200, json::<HeldLock>, &[SHARING, NAME, LEADER]);
     DELETE "/api/v2/sessions/{id}/lock" WRITE_SESSION Direct sharing!(locks::release),
         releaseLock "Releases a lock. An owner can break it.".console(Counted).since(Format::SHARING)
-        .parameters(&[LOCK, BREAK_LOCK, TICKET]).answer(204, nothing, &[SHARING, NAME, LEADER]);
+        .parameters(&[LOCK, BREAK_LOCK, FAILURE, TICKET]).answer(204, nothing, &[SHARING, NAME, LEADER]).coordination(Finishing);
     GET "/api/v2/sessions/{id}/sites" READ_SESSION Direct sharing!(sites::show),
         listSites "Returns a session's lock, and the generation and health of each site."
         .console(Free).since(Format::SHARING)
-        .parameters(&[AS_OF]).answer(200, json::<Sites>, &[SHARING, NAME]);
+        .coordination(Always).parameters(&[AS_OF]).answer(200, json::<Sites>, &[SHARING, NAME]);
     PATCH "/api/v2/sessions/{id}/sites" WRITE_SESSION Direct sharing!(sites::configure),
-        configureSite "Changes a site's refresh patterns and group.".since(Format::SHARING)
+        configureSite "Changes a site's refresh patterns, group, and rotating and steady cookies.".since(Format::SHARING).coordination(Always)
         .parameters(&[LOCK, TICKET]).body(json::<SiteInput>).answer(200, json::<Sites>, &[SHARING, NAME]);
     POST "/api/v2/sessions/{id}/health" WRITE_SESSION Direct sharing!(sites::report),
-        reportHealth "Reports whether a site's login worked.".since(Format::SHARING)
+        reportHealth "Reports whether a site's login worked.".since(Format::SHARING).coordination(Always)
         .parameters(&[LOCK, TICKET]).body(json::<ReportInput>).answer(200, json::<Sites>, &[SHARING, NAME]);
     GET "/api/v2/sessions/{id}/refresh" READ_SESSION Direct sharing!(sites::answers),
-        listAnswers "Returns a site's stored answers to refresh requests.".since(Format::SHARING)
+        listAnswers "Returns a site's stored answers to refresh requests.".since(Format::SHARING).coordination(Always)
         .parameters(&[OF_SITE, AFTER_GENERATION]).answer(200, json::<Sites>, &[SHARING, NAME]);
     POST "/api/v2/sessions/{id}/refresh" WRITE_SESSION Direct sharing!(sites::begin_refresh),
-        beginRefresh "Notes that the lock's holder will send a site's refresh token.".since(Format::SHARING)
+        beginRefresh "Notes that the lock's holder will send a site's refresh token.".since(Format::SHARING).coordination(Finishing)
         .parameters(&[LOCK, TICKET]).body(json::<RefreshInput>).answer(200, json::<Sites>, &[SHARING, NAME]);
     PUT "/api/v2/sessions/{id}/refresh" WRITE_SESSION Direct sharing!(sites::store_answer),
-        storeAnswer "Stores the site's answer to a refresh request.".since(Format::SHARING)
+        storeAnswer "Stores the site's answer to a refresh request.".since(Format::SHARING).coordination(Finishing)
         .parameters(&[LOCK, TICKET]).body(json::<AnswerInput>).answer(200, json::<Sites>, &[SHARING, NAME]);
     DELETE "/api/v2/sessions/{id}/refresh" WRITE_SESSION Direct sharing!(sites::cancel_refresh),
-        cancelRefresh "Cancels a refresh that has not spent the token.".since(Format::SHARING)
-        .parameters(&[LOCK, OF_SITE, TICKET]).answer(200, json::<Sites>, &[SHARING, NAME]);
+        cancelRefresh "Cancels a refresh that has not spent the token, or ends an interruption.".since(Format::SHARING).coordination(Finishing)
+        .parameters(&[LOCK, OF_SITE, INTERRUPTED, TICKET]).answer(200, json::<Sites>, &[SHARING, NAME]);
     POST "/api/v2/sessions/{id}/connect" WRITE_SESSION Direct by_id!(browsers::connect),
         connectSession "Answers 501: this server has no browser pool.".errors(&[501]);
     GET "/api/v2/browsers" READ_SESSION Direct plain!(browsers::list),

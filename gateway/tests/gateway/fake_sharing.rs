@@ -6,6 +6,7 @@ use std::future::pending;
 use document::sharing::{Health, HealthReason, RefreshState, SiteStatus};
 use interface::{Failure, Refused, ShareOp, SharingReport, StoredSession, WriteReply, WriteReport};
 use model::sharing::SharingRefusal;
+use model::tagged::Added;
 
 pub(crate) async fn answer(op: &ShareOp, stored: StoredSession) -> Result<WriteReply, Failure> {
     let health = match op {
@@ -13,7 +14,12 @@ pub(crate) async fn answer(op: &ShareOp, stored: StoredSession) -> Result<WriteR
         _ if !op.wait().is_zero() => pending().await,
         ShareOp::Acquire { .. } => {
             let (holder, until) = ("hush-holder".into(), stored.created);
-            return Err(Refused::Sharing(SharingRefusal::Locked { holder, until }).into());
+            return Err(Refused::Sharing(SharingRefusal::Locked {
+                holder,
+                is_turn: Added(false),
+                until,
+            })
+            .into());
         }
         _ => Health::Ok,
     };
@@ -29,7 +35,7 @@ pub(crate) async fn answer(op: &ShareOp, stored: StoredSession) -> Result<WriteR
         reported: Some(stored.created),
         refresh: Vec::new(),
         group: Vec::new(),
-        is_last_good: false,
+        ..SiteStatus::default()
     };
     let sharing = SharingReport {
         sites: vec![site],

@@ -75,7 +75,7 @@ async fn the_store_gets_the_sites_of_hosts_and_the_version_of_a_tag() {
         keeps_on_conflict: true,
         refresh: Some("**/r".into()),
         group: both,
-        is_new_login: false,
+        ..SaveBySite::default()
     };
     let options = setup.fake.writes().pop().expect("a write").options.0;
     assert_eq!(options.by_site.as_deref(), Some(&expected));
@@ -109,6 +109,7 @@ async fn wrong_input_is_refused_with_its_name_and_without_a_secret() {
         ("GET /refresh?site=a.test&after=x", Value::Null, "`after`"),
         ("GET /sites?version=7", Value::Null, "`version`"),
         ("GET /events?health=1", Value::Null, "`health`"),
+        ("GET /events?document=no", Value::Null, "`document`"),
         ("PUT ?sites=", json!({}), "`sites`"),
         ("PUT ?sites=a.test&sites=b.test", json!({}), "repeated"),
         ("PUT ?base=", json!({}), "`base`"),
@@ -195,4 +196,48 @@ async fn only_a_websocket_that_asks_gets_the_health_and_its_changes() {
     }
     assert_eq!(plain.ask(json!({"type": "ping"})).await["type"], "pong");
     in_time(setup.gateway.drain(Duration::from_mins(1))).await;
+}
+
+#[tokio::test]
+async fn nothing_of_turns_reaches_the_store_before_their_format() {
+    for format in [Format(15), Format::TURNS] {
+        let setup = Setup::with_format(format).await;
+        let path = new_session(&setup).await;
+        let send = async |method: &str, route: &str, body: Value| {
+            let url = format!("http://{}{path}{route}", setup.http());
+            let mut request = build_request(url, method.parse().unwrap(), KEY, &body);
+            let headers = request.headers_mut();
+            if method != "POST" {
+                headers.insert("psp-lock", TOKEN.parse().unwrap());
+            }
+            headers.insert("prefer", "turn, rotation".parse().unwrap());
+            send(setup.http(), Protocol::Http1, request).await;
+            setup.fake.writes().pop().unwrap()
+        };
+        let interrupted = send(
+            "DELETE",
+            "/refresh?site=a.test&interrupted=true",
+            Value::Null,
+        )
+        .await;
+        let settings = send(
+            "PATCH",
+            "/sites",
+            json!({"site": "a.test", "rotating": ["sid"]}),
+        )
+        .await;
+        let save = send("PUT", "?sites=a.test", json!({"cookies": []})).await;
+        let reached = [
+            format!("{:?}", interrupted.op).contains("EndInterruption"),
+            format!("{:?}", settings.op).contains("Configure"),
+            save.options.0.by_site.unwrap().is_rotation,
+            send("POST", "/lock", json!({})).await.options.is_turn,
+            send("DELETE", "/lock?failure=x", Value::Null)
+                .await
+                .options
+                .failure
+                .is_some(),
+        ];
+        assert_eq!(reached, [format == Format::TURNS; 5]);
+    }
 }

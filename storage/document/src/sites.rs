@@ -1,7 +1,7 @@
 //! Finds the sites that a login had, and that the next one lacks.
 //!
 //! A site is the host of a cookie, or of an origin with storage. It is still there if the new login has that host, a
-//! parent of it, or a subdomain. Expired cookies are no loss.
+//! parent of it, or a subdomain. Expired cookies are no loss. A save by site compares the hosts exactly.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,6 +32,25 @@ pub fn lost_sites_warning(
     after: &Sections,
     now: UnixMillis,
 ) -> Result<Option<String>, DocumentError> {
+    Ok(missing(before, after, now, Hosts::covers)?.warning())
+}
+
+/// The hosts of which `before` has cookies or storage, and `after` has none.
+pub(crate) fn lost_hosts(
+    before: &Sections,
+    after: &Sections,
+    now: UnixMillis,
+) -> Result<Vec<String>, DocumentError> {
+    let lost = missing(before, after, now, |kept, host| kept.0.contains(host))?;
+    Ok(lost.names().collect())
+}
+
+fn missing(
+    before: &Sections,
+    after: &Sections,
+    now: UnixMillis,
+    is_kept: fn(&Hosts, &str) -> bool,
+) -> Result<Hosts, DocumentError> {
     let (old, new) = (before.summary(), after.summary());
     let has_same_domains = old.domains == new.domains
         && u64::try_from(old.domains.len()).is_ok_and(|listed| listed == old.domain_count);
@@ -47,15 +66,15 @@ pub fn lost_sites_warning(
     for domain in &new.domains {
         kept.add(domain);
     }
-    lost.0.retain(|host| !kept.covers(host));
+    lost.0.retain(|host| !is_kept(&kept, host));
     if lost.0.is_empty() {
-        return Ok(None);
+        return Ok(lost);
     }
     for field in [Field::Cookies, Field::Origins, Field::IndexedDb] {
         kept.read(after, field, UnixMillis(0))?;
     }
-    lost.0.retain(|host| !kept.covers(host));
-    Ok(lost.warning())
+    lost.0.retain(|host| !is_kept(&kept, host));
+    Ok(lost)
 }
 
 /// Hosts, each backwards and with a dot at its end, as in `moc.elpmaxe.`. So a parent is a prefix of its subdomains.
@@ -132,9 +151,15 @@ impl Hosts {
             || parents.any(|parent| self.0.contains(parent))
     }
 
+    fn names(&self) -> impl Iterator<Item = String> {
+        self.0
+            .iter()
+            .map(|host| host.chars().rev().skip(1).collect())
+    }
+
     fn warning(&self) -> Option<String> {
-        let shown = |host: &String| format!("`{}`", host.chars().rev().skip(1).collect::<String>());
-        let names: Vec<String> = self.0.iter().take(MAX_NAMED).map(shown).collect();
+        let shown = |host: String| format!("`{host}`");
+        let names: Vec<String> = self.names().take(MAX_NAMED).map(shown).collect();
         let more = match self.0.len().saturating_sub(MAX_NAMED) {
             0 => String::new(),
             count => format!(" and {count} more"),

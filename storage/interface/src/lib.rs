@@ -33,7 +33,7 @@ pub use search::{
     ChangedSessions, IndexPosition, JournalPosition, JournalPositions, SearchCursor, SearchReply,
     SearchRequest,
 };
-pub use sharing::{LockStatus, ShareOp, SharingReport};
+pub use sharing::{LockFailure, LockStatus, ShareOp, SharingReport};
 pub use watch::{Watch, WatchEvent, WatchStream};
 pub use write_op::WriteOp;
 pub use write_options::{WriteOptions, WriteReport};

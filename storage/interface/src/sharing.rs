@@ -2,12 +2,14 @@
 //!
 //! All of them travel as writes, because the session's leader answers them. None makes a version or is billed.
 
+use std::fmt;
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use document::sharing::{Health, SiteChange, SiteStatus, StoredAnswer};
 use model::id::Version;
 use model::sharing::LockToken;
+use model::tagged::Added;
 use model::time::UnixMillis;
 
 /// A request for a session's lock or sites. The caller's token is in [`WriteOptions::lock`](crate::WriteOptions::lock).
@@ -83,11 +85,13 @@ impl ShareOp {
 /// The answer to a [`ShareOp`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct SharingReport {
+    /// For [`ShareOp::Acquire`]: the failure that a recent holder has reported. Since format 16.
+    pub failure: Added<Option<LockFailure>>,
     /// The live lock.
     pub lock: Option<LockStatus>,
-    /// Whether the session's client encrypts it. Not set for a request that changes the lock.
+    /// Whether the session's client encrypts it. Not set for a request that changes the lock, except for a turn.
     pub is_encrypted: bool,
-    /// The sites, in the order of their names. Empty for a request that changes the lock.
+    /// The sites, in the order of their names. Empty for a request that changes the lock, except for a turn.
     pub sites: Vec<SiteStatus>,
     /// For [`ShareOp::Answers`]: the answers, the oldest first.
     pub answers: Vec<StoredAnswer>,
@@ -104,4 +108,21 @@ pub struct LockStatus {
     pub holder: String,
     /// The log time at which the lock ends.
     pub until: UnixMillis,
+}
+
+/// Why a holder has given up its lock. `Debug` does not show the message, which may quote a login form.
+#[derive(Clone, PartialEq, Eq, Encode, Decode)]
+pub struct LockFailure {
+    /// The holder's text. It is empty for a key that may not see the holder's name.
+    pub message: String,
+    /// The time since the release.
+    pub age: Duration,
+}
+
+impl fmt::Debug for LockFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LockFailure")
+            .field("age", &self.age)
+            .finish_non_exhaustive()
+    }
 }

@@ -1,7 +1,8 @@
 //! The options of a write, and the leader's report of it. Both are new in release 0.10.0. Only the fields of
-//! sharing need a format, which is 15.
+//! sharing need a format, which is 15 unless a field names another.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use document::sharing::{RollbackReport, SaveBySite};
 use model::service::ExpiredSession;
@@ -9,7 +10,7 @@ use model::sharing::LockToken;
 use model::tagged_fields;
 use model::tenant::Actor;
 
-use crate::sharing::SharingReport;
+use crate::sharing::{LockFailure, SharingReport};
 
 /// How the leader carries out a write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,11 +34,17 @@ pub struct WriteOptions {
     pub by: Option<Arc<Actor>>,
     /// Whether the caller's key may not destroy the session. Needs format 15.
     pub no_delete: bool,
+    /// For [`ShareOp::Acquire`](crate::ShareOp::Acquire): whether the lock is a turn. Needs format 16.
+    pub is_turn: bool,
+    /// For a write without a token: how long it waits for turns. The request's `not_after` must be later. Needs format 16.
+    pub turn_wait: Duration,
+    /// For [`ShareOp::Release`](crate::ShareOp::Release): what the next holders learn. Needs format 16.
+    pub failure: Option<Box<LockFailure>>,
 }
 
 tagged_fields!(WriteOptions {} optional {
     1: wants_report, 2: replaces_login, 3: predecessor, 4: skip_unchanged, 5: lock, 6: by_site, 7: ignores_lock,
-    8: by, 9: no_delete
+    8: by, 9: no_delete, 10: is_turn, 11: turn_wait, 12: failure
 });
 
 /// What the leader has noticed in a write.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 
+use crate::tagged::Added;
 use crate::time::UnixMillis;
 
 /// How long a lock lasts if the request names no time.
@@ -15,6 +16,10 @@ pub const DEFAULT_LOCK_TTL: Duration = Duration::from_mins(1);
 pub const MAX_LOCK_TTL: Duration = Duration::from_mins(10);
 /// Longest time that one call waits for a lock.
 pub const MAX_LOCK_WAIT: Duration = Duration::from_secs(55);
+/// Longest time that a write without a token waits for turns.
+pub const MAX_TURN_WAIT: Duration = Duration::from_secs(30);
+/// Longest text of a failure that a release reports, in bytes.
+pub const MAX_FAILURE_BYTES: usize = 512;
 /// Most requests that wait for the lock of one session.
 pub const MAX_WAITERS: usize = 100;
 /// Longest name of a lock's holder, in bytes.
@@ -82,6 +87,8 @@ pub enum SharingRefusal {
     Locked {
         /// The name that the holder gave.
         holder: String,
+        /// Whether the lock is a turn. Since format 16.
+        is_turn: Added<bool>,
         /// When the lock ends unless it is renewed.
         until: UnixMillis,
     },

@@ -2205,7 +2205,10 @@ export interface components {
         };
         HeldLock: {
             expires: string;
+            failure?: components["schemas"]["LockFailure"];
             holder: string;
+            sites?: components["schemas"]["Sites"];
+            state?: components["schemas"]["StorageState"];
             token: string;
         };
         Invitation: {
@@ -2373,6 +2376,10 @@ export interface components {
         Lock: {
             expires: string;
             holder: string;
+        };
+        LockFailure: {
+            ageSeconds: number;
+            message: string;
         };
         LockInput: {
             holder?: string | null;
@@ -2951,7 +2958,9 @@ export interface components {
             refresh: string[];
             refreshState: string;
             reported?: string;
+            rotating?: string[];
             savedGeneration: number;
+            steady?: string[];
             stored: boolean;
         };
         SiteChanges: {
@@ -2968,7 +2977,9 @@ export interface components {
         SiteInput: {
             group?: string[] | null;
             refresh?: string[] | null;
+            rotating?: string[] | null;
             site: string;
+            steady?: string[] | null;
         };
         Sites: {
             answers?: components["schemas"]["StoredAnswer"][];
@@ -3580,6 +3591,8 @@ export interface components {
         OutputFormat: "psp" | "playwright" | "puppeteer" | "selenium" | "cdp" | "netscape" | "cookie-header";
         PlaywrightVersion: string;
         Prefer: string;
+        PreferRotation: string;
+        PreferTurn: string;
         Replace: "login";
         TenantName: string;
         Ticket: string;
@@ -6327,6 +6340,7 @@ export interface operations {
                 "If-None-Match"?: components["parameters"]["IfNoneMatch"];
                 "If-Match"?: components["parameters"]["IfMatch"];
                 "PSP-Consistency"?: components["parameters"]["Token"];
+                Prefer?: components["parameters"]["PreferRotation"];
             };
             path: {
                 id: components["parameters"]["Id"];
@@ -6896,9 +6910,11 @@ export interface operations {
             query?: {
                 from?: components["parameters"]["From"];
                 health?: boolean;
+                document?: boolean;
             };
             header?: {
                 "Last-Event-ID"?: components["parameters"]["LastEventId"];
+                Prefer?: components["parameters"]["PreferRotation"];
             };
             path: {
                 id: components["parameters"]["Id"];
@@ -7078,9 +7094,14 @@ export interface operations {
     };
     lockSession: {
         parameters: {
-            query?: never;
+            query?: {
+                since?: string;
+                version?: components["parameters"]["PlaywrightVersion"];
+                whole?: components["parameters"]["Whole"];
+            };
             header?: {
                 "Idempotency-Key"?: components["parameters"]["Ticket"];
+                Prefer?: components["parameters"]["PreferTurn"];
             };
             path: {
                 id: components["parameters"]["Id"];
@@ -7131,6 +7152,7 @@ export interface operations {
         parameters: {
             query?: {
                 force?: boolean;
+                failure?: string;
             };
             header?: {
                 "PSP-Lock"?: components["parameters"]["LockToken"];
@@ -7407,6 +7429,7 @@ export interface operations {
         parameters: {
             query?: {
                 site?: string;
+                interrupted?: boolean;
             };
             header?: {
                 "PSP-Lock"?: components["parameters"]["LockToken"];

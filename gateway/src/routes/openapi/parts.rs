@@ -100,8 +100,13 @@ parameters! {
     /// With `return=minimal`, the answer has no document, and a deletion answers 204. With `skip-unchanged`, a change
     /// that leaves the content as it is may be answered with the current version, and its `Idempotency-Key` stays
     /// unused. `handling=strict` marks a repetition after an unknown outcome, which is never skipped.
-    /// `new-login` marks a save by site as a new login, even if it has the stored credentials.
+    /// `new-login` marks a save by site as a new login, even if it has the stored credentials. `rotation` marks it as
+    /// that of a credential which the site has replaced. `release` releases the lock after a `PUT` with `PSP-Lock`.
     PREFER: header "Prefer" as Prefer, TEXT;
+    /// With `rotation`, the call uses the tenant's allowance for coordination instead of its limits.
+    PREFER_ROTATION: header "Prefer" as PreferRotation, TEXT;
+    /// With `turn`, the lock is for one browser request: writes without a token wait for it, and the grant has `sites`.
+    PREFER_TURN: header "Prefer" as PreferTurn, TEXT;
     /// For 24 hours, a repetition with this key changes nothing and gets the first outcome. A different request with
     /// the same key gets 422.
     IDEMPOTENCY: header "Idempotency-Key" as IdempotencyKey, r#"{"type": "string", "minLength": 1, "maxLength": 255}"#;
@@ -139,6 +144,14 @@ parameters! {
     SITE_GROUP: query "group", TEXT;
     /// Ends the lock without its token. This needs an owner's key, and is audited.
     BREAK_LOCK: query "force", r#"{"type": "boolean", "default": false}"#;
+    /// For a turn: the version or ETag that the client has. If the session has another one, the grant has `state`.
+    LOADED: query "since", TEXT;
+    /// Why the holder gives up. Grants of the next two minutes have the first 512 bytes in `failure`.
+    FAILURE: query "failure", TEXT;
+    /// Ends the interruption of the site and its group instead, so that the stored token can be sent once more.
+    INTERRUPTED: query "interrupted", r#"{"type": "boolean", "default": false}"#;
+    /// With `false`, `session.updated` has no `session`, although its schema requires one, and does not count as a read.
+    WITH_DOCUMENT: query "document", r#"{"type": "boolean", "default": true}"#;
     /// Shows `savedGeneration` as of this version or ETag.
     AS_OF: query "version", TEXT;
     /// The version or ETag to compare with. The default is the nearest older version that is stored.

@@ -3,16 +3,14 @@
 //! No error repeats a token, a URL or a part of a site's answer.
 
 use document::site::site_of;
-use http::HeaderName;
 use model::sharing::{LockToken, MAX_ANSWER_BYTES};
 use serde::de::DeserializeOwned;
 
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::etag::{self, Tag};
+use crate::headers::LOCK;
 
-/// `PSP-Lock`.
-pub(in crate::routes) const LOCK: HeaderName = HeaderName::from_static("psp-lock");
 /// Largest body, in bytes. The largest answer fits with Base64 and the escapes of JSON.
 const MAX_BODY_BYTES: usize = 4 * MAX_ANSWER_BYTES;
 

@@ -6,15 +6,18 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use api::sharing::{HeldLock, Lock, LockInput, RenewalInput};
+use api::sharing::{self, HeldLock, Lock, LockInput, RenewalInput};
 use axum::response::Response;
 use http::StatusCode;
-use interface::{LOCAL_WORK_TIME, LockStatus, ShareOp, WriteReply, release_after};
+use interface::{LOCAL_WORK_TIME, LockFailure, LockStatus, ShareOp, WriteReply, release_after};
 use model::date::format_date;
-use model::sharing::{DEFAULT_LOCK_TTL, MAX_HOLDER_BYTES, MAX_LOCK_TTL, MAX_LOCK_WAIT};
+use model::sharing::{
+    DEFAULT_LOCK_TTL, MAX_FAILURE_BYTES, MAX_HOLDER_BYTES, MAX_LOCK_TTL, MAX_LOCK_WAIT,
+};
 use tokio::time::sleep;
 
-use super::{ask_store, carry_out, input, report_of};
+use super::turns::Turn;
+use super::{LockOptions, ask_store, carry_out, carry_out_with, input, report_of};
 use crate::auth::Permission;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
@@ -36,7 +39,11 @@ pub(in crate::routes) async fn acquire(mut call: Call) -> Result<Response, ApiEr
         );
         return Err(ApiError::new(Code::InvalidRequest, text));
     }
-    let app = &call.app;
+    let (app, turn) = (&call.app, Turn::of(&call)?);
+    let options = LockOptions {
+        is_turn: turn.is_some(),
+        ..LockOptions::default()
+    };
     let place = if wait.is_zero() {
         None
     } else {
@@ -45,22 +52,26 @@ pub(in crate::routes) async fn acquire(mut call: Call) -> Result<Response, ApiEr
     let reply = if place.is_some() {
         // The answer must come before the connection counts as idle.
         let wait = wait.min(app.limits.idle_timeout / 3 * 2);
-        wait_for_lock(&call, ShareOp::Acquire { ttl, wait, holder }).await?
+        wait_for_lock(&call, ShareOp::Acquire { ttl, wait, holder }, options).await?
     } else {
         let wait = Duration::ZERO;
-        carry_out(&call, ShareOp::Acquire { ttl, wait, holder }).await?
+        carry_out_with(&call, ShareOp::Acquire { ttl, wait, holder }, options).await?
     };
     drop(place);
-    held(&call, reply).await
+    held(&call, reply, turn).await
 }
 
 /// Carries out a request that may wait, until the node drains.
-async fn wait_for_lock(call: &Call, op: ShareOp) -> Result<WriteReply, ApiError> {
+async fn wait_for_lock(
+    call: &Call,
+    op: ShareOp,
+    options: LockOptions,
+) -> Result<WriteReply, ApiError> {
     let (draining, retry_after) = (&call.app.draining, Duration::from_secs(1));
     if draining.is_cancelled() {
         return Err(ApiError::retry(Code::Draining, retry_after));
     }
-    let acquired = Box::pin(while_key_is_valid(call, op));
+    let acquired = Box::pin(while_key_is_valid(call, op, options));
     let waited = release_after(sleep(LOCAL_WORK_TIME), call.permit(), acquired);
     draining.run_until_cancelled(waited).await.unwrap_or_else(|| {
         // The leader may still grant the lock, and `draining` would promise that nothing was changed.
@@ -71,20 +82,28 @@ async fn wait_for_lock(call: &Call, op: ShareOp) -> Result<WriteReply, ApiError>
 }
 
 /// Waits for a lock until the caller's key ends. A lock that is granted after that is released.
-async fn while_key_is_valid(call: &Call, op: ShareOp) -> Result<WriteReply, ApiError> {
+async fn while_key_is_valid(
+    call: &Call,
+    op: ShareOp,
+    options: LockOptions,
+) -> Result<WriteReply, ApiError> {
     let (caller, tenancy) = (&call.caller, &*call.app.tenancy);
     let mut invalidation = call.app.streams.open(caller);
     let reply = tokio::select! {
         biased;
-        reply = carry_out(call, op) => reply?,
+        reply = carry_out_with(call, op, options) => reply?,
         code = invalidation.wait() => return Err(caller.stream_error(tenancy, code)),
     };
     if caller.credential.recheck(tenancy, caller.tenant).await != Err(Code::Unauthorized) {
         return Ok(reply);
     }
     let token = report_of(reply)?.lock.and_then(|lock| lock.token);
+    let options = LockOptions {
+        token,
+        ..LockOptions::default()
+    };
     // If this fails, the lock expires unused, because the caller never learns its token.
-    drop(ask_store(call, ShareOp::Release, token).await);
+    drop(ask_store(call, ShareOp::Release, options).await);
     Err(caller.stream_error(tenancy, Code::Unauthorized))
 }
 
@@ -93,7 +112,7 @@ pub(in crate::routes) async fn renew(mut call: Call) -> Result<Response, ApiErro
     let body: RenewalInput = input::body(&mut call).await?;
     let ttl = ttl(body.ttl_seconds)?;
     let reply = carry_out(&call, ShareOp::Renew { ttl }).await?;
-    held(&call, reply).await
+    held(&call, reply, None).await
 }
 
 pub(in crate::routes) async fn release(call: Call) -> Result<Response, ApiError> {
@@ -101,8 +120,28 @@ pub(in crate::routes) async fn release(call: Call) -> Result<Response, ApiError>
         return Box::pin(break_lock(call)).await;
     }
     input::require_token(&call)?;
-    let reply = carry_out(&call, ShareOp::Release).await?;
+    let options = LockOptions {
+        failure: failure(&call)?,
+        ..LockOptions::default()
+    };
+    let reply = carry_out_with(&call, ShareOp::Release, options).await?;
     Ok(released(&call, &reply))
+}
+
+/// The failure in the query of a release. A long text is cut, because a refusal would leave the lock held.
+fn failure(call: &Call) -> Result<Option<Box<LockFailure>>, ApiError> {
+    let query = call.query()?;
+    let text = query.get("failure").filter(|_| super::has_turns(&call.app));
+    let text = text.and_then(|text| text.get(..text.floor_char_boundary(MAX_FAILURE_BYTES)));
+    Ok(text.map(|text| {
+        let (message, age) = (text.to_owned(), Duration::ZERO);
+        Box::new(LockFailure { message, age })
+    }))
+}
+
+/// Releases the lock of a save that is applied. Returns whether this request, or an earlier try of it, has done so.
+pub(in crate::routes) async fn release_after_save(call: &Call) -> bool {
+    carry_out(call, ShareOp::Release).await.is_ok()
 }
 
 async fn break_lock(call: Call) -> Result<Response, ApiError> {
@@ -142,16 +181,31 @@ pub(super) fn shown(lock: LockStatus) -> Lock {
     }
 }
 
-async fn held(call: &Call, reply: WriteReply) -> Result<Response, ApiError> {
+async fn held(
+    call: &Call,
+    mut reply: WriteReply,
+    turn: Option<Turn>,
+) -> Result<Response, ApiError> {
     let headers = session_headers(call, &reply);
-    let lock = report_of(reply)?.lock.ok_or(Code::Internal)?;
+    let report = reply.report.sharing.as_mut().ok_or(Code::Internal)?;
+    let lock = report.lock.clone().ok_or(Code::Internal)?;
     let body = HeldLock {
         token: lock.token.ok_or(Code::Internal)?.to_string(),
         lock: shown(lock),
+        failure: report.failure.take().map(|failure| sharing::LockFailure {
+            message: failure.message,
+            age_seconds: failure.age.as_secs_f64(),
+        }),
+        sites: None,
+        state: None,
+    };
+    let parts = match turn {
+        Some(turn) => turn.body(call, body, reply).await?,
+        None => vec![api::to_text(&body).into()],
     };
     let answer = Answer {
         headers,
-        ..Answer::ok(&body)
+        ..Answer::json(StatusCode::OK, parts)
     };
     answer.send(call).await
 }

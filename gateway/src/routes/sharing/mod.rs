@@ -3,6 +3,7 @@
 //! | file | what |
 //! |---|---|
 //! | `locks` | takes, renews, releases and breaks a lock |
+//! | `turns` | what the grant of a turn has beside the lock |
 //! | `sites` | sites, reports and refreshes |
 //! | `saves` | the parameters of a save by site |
 //! | `input` | tokens, sites, versions and bodies in requests |
@@ -14,6 +15,7 @@ pub(super) mod input;
 pub(super) mod locks;
 pub(super) mod saves;
 pub(super) mod sites;
+mod turns;
 
 use std::time::Duration;
 
@@ -21,8 +23,8 @@ use axum::response::Response;
 use document::sharing::SiteChange;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use interface::{
-    Failure, NamedWrite, ShareOp, SharingReport, UseKind, WriteOp, WriteOptions, WriteReply,
-    WriteRequest,
+    Failure, LockFailure, NamedWrite, ShareOp, SharingReport, UseKind, WriteOp, WriteOptions,
+    WriteReply, WriteRequest,
 };
 use model::format::Format;
 use model::id::{SessionId, SessionKey};
@@ -62,6 +64,11 @@ pub(super) fn check_format(app: &App) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// Whether all leaders know turns, and what else [`Format::TURNS`] adds. Until then, the gateway acts as an older one.
+pub(super) fn has_turns(app: &App) -> bool {
+    app.tenancy.format() >= Format::TURNS
+}
+
 /// The request for an operation, and how long to wait for the store's result.
 pub(super) fn request(
     app: &App,
@@ -88,6 +95,25 @@ pub(super) fn request(
 
 /// Carries out an operation on the session in the path.
 async fn carry_out(call: &Call, op: ShareOp) -> Result<WriteReply, ApiError> {
+    carry_out_with(call, op, LockOptions::default()).await
+}
+
+/// What an operation on a lock has beside its [`ShareOp`].
+#[derive(Default)]
+struct LockOptions {
+    /// Replaces the request's own token.
+    token: Option<LockToken>,
+    /// See [`WriteOptions::is_turn`].
+    is_turn: bool,
+    /// See [`WriteOptions::failure`].
+    failure: Option<Box<LockFailure>>,
+}
+
+async fn carry_out_with(
+    call: &Call,
+    op: ShareOp,
+    options: LockOptions,
+) -> Result<WriteReply, ApiError> {
     let stores_answer = matches!(
         op,
         ShareOp::Change {
@@ -95,7 +121,7 @@ async fn carry_out(call: &Call, op: ShareOp) -> Result<WriteReply, ApiError> {
             ..
         }
     );
-    let reply = match ask_store(call, op, None).await? {
+    let reply = match ask_store(call, op, options).await? {
         Err(Failure::Unknown) if call.parts.method.is_safe() => {
             return Err(ApiError::retry(Code::Unavailable, Duration::from_secs(1)));
         }
@@ -110,22 +136,23 @@ async fn carry_out(call: &Call, op: ShareOp) -> Result<WriteReply, ApiError> {
     Ok(reply)
 }
 
-/// Returns the store's result. Fails without asking the store if the path or a header is not valid. `token`
-/// replaces the request's own.
+/// Returns the store's result. Fails without asking the store if the path or a header is not valid.
 async fn ask_store(
     call: &Call,
     op: ShareOp,
-    token: Option<LockToken>,
+    options: LockOptions,
 ) -> Result<Result<WriteReply, Failure>, ApiError> {
     let address = call.address()?;
-    let session = match address {
-        Address::Id(session) => session,
-        Address::Name(_) => birth::new_session_id(call, None),
+    let session = match &address {
+        Address::Id(session) => *session,
+        Address::Name(name) => birth::new_placeholder_id(call, name),
     };
     let may_create = matches!(op, ShareOp::Acquire { .. });
     let (mut request, time) = request(&call.app, &call.caller, session, op);
     if !call.parts.method.is_safe() {
-        request.options.0.lock = token.or(input::lock_token(call)?);
+        request.options.0.lock = options.token.or(input::lock_token(call)?);
+        request.options.0.is_turn = options.is_turn;
+        request.options.0.failure = options.failure;
         // The key only gives the ticket. A waiter asks again with the same key and a shorter wait in its body.
         request.idempotency = call.idempotency(&ReceivedBody::default()).await?;
     }

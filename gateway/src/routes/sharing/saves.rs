@@ -13,6 +13,7 @@ use model::id::SessionId;
 use super::input;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
+use crate::headers::{self, ROTATION};
 use crate::query::Query;
 use crate::routes::Operation;
 use crate::routes::named_writes::prefers;
@@ -39,7 +40,7 @@ pub(in crate::routes) struct SiteOptions {
 
 /// Refuses a change with a token or a parameter of sharing that its route does not take.
 pub(crate) fn check_honored(operation: &Operation, parts: &Parts) -> Result<(), ApiError> {
-    if parts.headers.contains_key(input::LOCK) && !operation.takes(&LOCK) {
+    if parts.headers.contains_key(headers::LOCK) && !operation.takes(&LOCK) {
         let text = "This request does not take PSP-Lock, so a lock would not protect it: leave the header out";
         return Err(ApiError::new(Code::InvalidHeader, text));
     }
@@ -100,6 +101,7 @@ pub(in crate::routes) fn options(call: &Call) -> Result<Option<Box<SiteOptions>>
         refresh: query.get("refresh").map(str::to_owned),
         group: sites("group")?.unwrap_or_default(),
         is_new_login: prefers(call, "new-login")?,
+        is_rotation: prefers(call, ROTATION)? && super::has_turns(&call.app),
     });
     Ok(Some(Box::new(SiteOptions {
         by_site,

@@ -9,10 +9,11 @@ use api::sharing::{
 use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use document::sharing::{self, HealthReason, RefreshState, SiteChange, SiteStatus};
+use document::sharing::{self, CookieSettings, HealthReason, RefreshState, SiteChange, SiteStatus};
 use interface::{ShareOp, WriteReply};
 use model::codec::Blob;
 use model::date::format_date;
+use model::tagged::Added;
 
 use super::{carry_out, input, locks, report_of};
 use crate::call::Call;
@@ -38,7 +39,15 @@ pub(in crate::routes) async fn configure(mut call: Call) -> Result<Response, Api
         site,
         refresh,
         group,
+        rotating,
+        steady,
     } = input::body(&mut call).await?;
+    let cookies = CookieSettings { rotating, steady };
+    if cookies != CookieSettings::default() && !super::has_turns(&call.app) {
+        // An older server also responds with 400, and a client must not wait for the upgrade.
+        let text = "`rotating` and `steady` need storage format 16: leave them out until the operator has completed the upgrade";
+        return Err(ApiError::new(Code::InvalidRequest, text));
+    }
     let group = group.map(|group| {
         input::sites(
             group.iter().map(String::as_str),
@@ -50,7 +59,11 @@ pub(in crate::routes) async fn configure(mut call: Call) -> Result<Response, Api
     apply(
         &call,
         site_in_body(&site)?,
-        SiteChange::Configure { refresh, group },
+        SiteChange::Configure {
+            cookies: Added(cookies),
+            refresh,
+            group,
+        },
     )
     .await
 }
@@ -110,7 +123,12 @@ pub(in crate::routes) async fn store_answer(mut call: Call) -> Result<Response, 
 
 pub(in crate::routes) async fn cancel_refresh(call: Call) -> Result<Response, ApiError> {
     input::require_token(&call)?;
-    apply(&call, site_in_query(&call)?, SiteChange::CancelRefresh).await
+    let change = if input::flag(&call, "interrupted")? && super::has_turns(&call.app) {
+        SiteChange::EndInterruption
+    } else {
+        SiteChange::CancelRefresh
+    };
+    apply(&call, site_in_query(&call)?, change).await
 }
 
 pub(in crate::routes) async fn answers(call: Call) -> Result<Response, ApiError> {
@@ -147,7 +165,7 @@ async fn apply(call: &Call, site: String, change: SiteChange) -> Result<Response
     Answer::ok(&shown(reply, named)?).send(call).await
 }
 
-fn shown(reply: WriteReply, site: Option<String>) -> Result<Sites, ApiError> {
+pub(super) fn shown(reply: WriteReply, site: Option<String>) -> Result<Sites, ApiError> {
     let (id, version) = (reply.session.to_string(), reply.version.to_string());
     let report = report_of(reply)?;
     let answers: Vec<_> = report.answers.into_iter().map(shown_answer).collect();
@@ -187,6 +205,8 @@ fn shown_site(status: SiteStatus) -> (String, Site) {
         is_last_good: status.is_last_good,
         refresh: status.refresh,
         group: status.group,
+        rotating: status.rotating,
+        steady: status.steady,
     };
     (status.site, site)
 }

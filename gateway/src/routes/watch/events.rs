@@ -14,11 +14,12 @@ use model::id::{SessionId, Version};
 use tokio::time::Interval;
 
 use super::health::{self, HealthStream};
-use super::{WatchPermit, change_message, changes, heartbeat};
+use super::{Delivery, WatchPermit, change_message, changes, heartbeat};
 use crate::app::App;
 use crate::auth::Identity;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
+use crate::headers::{ROTATION, has_preference};
 use crate::limits::Reservation;
 use crate::streams::KeyInvalidation;
 use crate::watch::EventId;
@@ -30,6 +31,7 @@ pub(super) const HEARTBEAT: &[u8] = b": still here\n\n";
 pub(in crate::routes) async fn events(call: Call) -> Result<Response, ApiError> {
     let session = call.session()?;
     let wants_health = health::is_wanted(&call)?;
+    let delivery = delivery(&call)?;
     let from = last_version(&call, session).await?;
     let place = WatchPermit::take(&call.app, &call.caller)?;
     let watch = changes(&call.app, &call.caller, session, from).await?;
@@ -38,6 +40,7 @@ pub(in crate::routes) async fn events(call: Call) -> Result<Response, ApiError> 
         heartbeat: heartbeat(&call.app),
         app: Arc::clone(&call.app),
         is_by_name: call.name().is_some(),
+        delivery,
         health: if wants_health {
             health::follow(&call.app, &call.caller, session)
         } else {
@@ -52,6 +55,21 @@ pub(in crate::routes) async fn events(call: Call) -> Result<Response, ApiError> 
     let hello = stream::once(future::ready(Ok(greeting(feed.id_of(watch.after)))));
     let body = Body::from_stream(hello.chain(stream::unfold(feed, Feed::next)));
     Ok(event_stream(body))
+}
+
+fn delivery(call: &Call) -> Result<Delivery, ApiError> {
+    // A watch only warns of a broken query.
+    match call.query().unwrap_or_default().get("document") {
+        Some("false") => Ok(Delivery::VersionOnly),
+        None | Some("true") if has_preference(&call.parts.headers, ROTATION) => {
+            Ok(Delivery::Rotation)
+        }
+        None | Some("true") => Ok(Delivery::Document),
+        Some(_) => Err(ApiError::new(
+            Code::InvalidQuery,
+            "`document` must be true or false",
+        )),
+    }
 }
 
 pub(super) fn event_stream(body: Body) -> Response {
@@ -117,6 +135,7 @@ struct Feed {
     key_end: KeyInvalidation,
     session: SessionId,
     is_by_name: bool,
+    delivery: Delivery,
     /// `None` after the last event.
     changes: Option<WatchStream>,
     health: HealthStream,
@@ -153,7 +172,7 @@ impl Feed {
         if matches!(change, WatchEvent::Deleted { .. }) {
             self.changes = None;
         }
-        match change_message(&self.app, &self.caller, change).await {
+        match change_message(&self.app, &self.caller, change, self.delivery).await {
             Ok((news, hold)) => {
                 let (kind, id) = (news.kind(), self.id_of(news.version()));
                 let mut event = format!("event: {kind}\nid: {id}\ndata: ").into_bytes();

@@ -7,7 +7,7 @@
 //! - When the node drains, its watches end. Clients resume at another node from the last version.
 //! - A watch ends within a second after its key becomes invalid, and says so. It also ends when the session leaves the
 //!   key's scope.
-//! - Each session that is delivered counts, and is billed, as a read.
+//! - Each session that is delivered counts, and is billed, as a read. A watch without documents delivers none.
 
 mod events;
 mod health;
@@ -64,11 +64,29 @@ impl Drop for WatchPermit {
     }
 }
 
+/// What a watch sends for a new version.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Delivery {
+    /// The document.
+    Document,
+    /// The document, from the allowance for coordination while that lasts.
+    Rotation,
+    /// No document.
+    VersionOnly,
+}
+
 /// Counts a delivered session as a read: it uses a call of the tenant's day, and makes the session active in this
 /// month. If that fails for another reason than the daily limit or the spending cap, the session is delivered all the
 /// same, because no later change might make up for it.
-async fn count_read(app: &App, caller: &Identity, stored: &StoredSession) -> Result<(), ApiError> {
-    if let Some(limit) = caller.access.limits.calls_per_day {
+async fn count_read(
+    app: &App,
+    caller: &Identity,
+    stored: &StoredSession,
+    delivery: Delivery,
+) -> Result<(), ApiError> {
+    if let Some(limit) = caller.access.limits.calls_per_day
+        && !(delivery == Delivery::Rotation && app.call_limits.take_allowance(caller.tenant))
+    {
         match app.call_limits.take_daily_call(caller.tenant, limit).await {
             Ok(mut taken) => taken.refund_on_drop = false,
             Err(error) if error.code() == Code::DailyLimit => return Err(error),
@@ -92,11 +110,19 @@ async fn change_message(
     app: &App,
     caller: &Identity,
     change: WatchEvent,
+    delivery: Delivery,
 ) -> Result<(ChangeMessage, Reservation), ApiError> {
     let mut hold = Reservation::default();
     let news = match change {
+        WatchEvent::Updated { stored, resync } if delivery == Delivery::VersionOnly => {
+            ChangeMessage::Updated {
+                version: stored.version,
+                document: None,
+                resync,
+            }
+        }
         WatchEvent::Updated { stored, resync } => {
-            count_read(app, caller, &stored).await?;
+            count_read(app, caller, &stored, delivery).await?;
             // Memory for the document, the message that contains it, and the copy in the socket.
             let length = stored.sections.len().saturating_mul(3);
             let share = app.admission.for_tenant(caller.tenant);
@@ -106,7 +132,7 @@ async fn change_message(
             app.note_key_use(caller, app.clock.now());
             ChangeMessage::Updated {
                 version: stored.version,
-                document,
+                document: Some(document),
                 resync,
             }
         }

@@ -18,7 +18,7 @@ use tokio::time::{Instant, Interval, timeout};
 use tokio_stream::StreamMap;
 
 use super::health::{self, HealthStream};
-use super::{WatchPermit, change_message, changes, heartbeat};
+use super::{Delivery, WatchPermit, change_message, changes, heartbeat};
 use crate::address::Address;
 use crate::app::App;
 use crate::auth::Identity;
@@ -183,7 +183,7 @@ impl Watcher {
             return self.subscription_ended(session).await;
         };
         let last = matches!(change, WatchEvent::Deleted { .. });
-        match change_message(&self.app, &self.caller, change).await {
+        match change_message(&self.app, &self.caller, change, Delivery::Document).await {
             Ok((news, hold)) => {
                 let text = String::from_utf8(news.message(session));
                 let text =

@@ -18,7 +18,7 @@ use model::tenant::{Actor, Policy};
 use crate::Service;
 use crate::routing::deadline::deadline_in;
 use crate::routing::wire::payloads::MoveRequest;
-use crate::routing::wire::sharing::share_op;
+use crate::routing::wire::sharing::wait_of;
 use crate::sessions::activity::ActivityRequest;
 use crate::sessions::reads::history::names_in;
 
@@ -89,7 +89,7 @@ impl Sessions for Service {
         mut request: WriteRequest,
         permit: &dyn RunPermit,
     ) -> Result<WriteReply, Failure> {
-        if share_op(&request).is_some() {
+        if wait_of(&request).is_some() {
             return Box::pin(self.parts.writes.write_or_wait(request, None, permit)).await;
         }
         if let (WriteOp::Create(_) | WriteOp::CreateV1(_), Some(tag)) =

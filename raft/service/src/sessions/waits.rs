@@ -1,4 +1,5 @@
-//! On the node of a client: carries out a request that may wait, for a lock or for a change of health.
+//! On the node of a client: carries out a request that may wait, for a lock, for the end of turns, or for a change of
+//! health.
 //!
 //! The request alternates between a write, which never waits for other clients, and a wait on the leader, which changes
 //! nothing. So the leader gives no lock to a caller that has left, and no wait counts as the time of a write. The leader
@@ -15,7 +16,7 @@ use crate::error::{NotReadyReason, TryError};
 use crate::routing::retry::retry_pause;
 use crate::routing::router::Target;
 use crate::routing::wire::name_check::NameCheck;
-use crate::routing::wire::sharing::{Awaited, share_op, ticket_of};
+use crate::routing::wire::sharing::{Awaited, has_met_turn, share_op, ticket_of, writer_ticket};
 use crate::routing::wire::{Reply, Request};
 use crate::sessions::waiters::PLACE_TTL;
 use crate::sessions::writes::Writes;
@@ -52,7 +53,10 @@ impl Writes {
                 known.sort_by(|one, other| one.0.cmp(&other.0));
                 (Awaited::OtherHealth(known), *wait)
             }
-            _ => return write().await,
+            _ => match writer_ticket(&request) {
+                Some(ticket) => (Awaited::Turn(ticket), request.options.turn_wait),
+                None => return write().await,
+            },
         };
         let time = request.not_after.since(self.node.clock.now());
         let end = Instant::now()
@@ -63,6 +67,7 @@ impl Writes {
         let (mut result, mut has_occurred) = (write().await, false);
         loop {
             let must_wait = match awaited {
+                Awaited::Turn(_) if share_op(&request).is_none() => has_met_turn(&result),
                 Awaited::Turn(_) => is_locked(&result),
                 Awaited::OtherHealth(_) => result.is_ok() && !has_occurred,
             };

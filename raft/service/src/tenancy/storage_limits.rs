@@ -2,7 +2,7 @@
 //!
 //! | bytes of | above the plan's limit |
 //! |---|---|
-//! | live sessions | none is created or restored, and none grows beyond [`ALWAYS_FITS`]; other changes and deletions work |
+//! | live sessions | none is created or restored, and none grows beyond [`ALWAYS_FITS`]; rotations, other changes and deletions work |
 //! | older versions and deleted sessions | the oldest are removed; no write is refused |
 //!
 //! The leader of a session's shard decides. It knows the tenant's bytes in all shards from its last query, and what it
@@ -40,6 +40,9 @@ use raft_api::shard::ShardGroup;
 
 /// A session may always grow up to this many bytes, so that renewing an ordinary login is not refused.
 const ALWAYS_FITS: u64 = 64 << 10;
+/// The save of a rotation may add this many bytes to a larger login, until the tenant is one largest document above its
+/// limit. Its refusal would lose the only valid credential.
+const ROTATION_GROWTH: u64 = 64 << 10;
 /// How long a tenant's limits are cached, and its bytes if they are more than half of its limit.
 const CACHE_TTL: Duration = Duration::from_secs(5);
 /// How long its bytes are cached below that.
@@ -238,13 +241,19 @@ impl StorageLimits {
         tenant: TenantId,
         before: Option<u64>,
         after: u64,
+        is_rotation: bool,
     ) -> Result<Reservation<'_>, Refused> {
         let more = after.saturating_sub(before.unwrap_or(0));
         let limit = self.limits_of(tenant).stored_bytes;
         let Some(limit) = limit.filter(|_| more > 0) else {
             return Ok(self.stored_bytes.reserve(tenant, 0));
         };
-        let fits = |bytes: u64| bytes.saturating_add(more) <= limit;
+        let most = if is_rotation && before.is_some() && more <= ROTATION_GROWTH {
+            limit.saturating_add(largest_document())
+        } else {
+            limit
+        };
+        let fits = |bytes: u64| bytes.saturating_add(more) <= most;
         let always_fits = before.is_some() && after <= ALWAYS_FITS;
         match self.stored_bytes.estimate(tenant, limit) {
             Some((bytes, is_old)) if always_fits || fits(bytes) => {

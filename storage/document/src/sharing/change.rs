@@ -1,5 +1,5 @@
 //! The changes that make no version: reports, settings, and the steps of a refresh. The token of a generation is
-//! granted once, unless its holder says that it was not spent.
+//! granted once, unless its holder says that it was not spent, or a later holder ends the interruption.
 
 use primitives::id::Version;
 use primitives::sharing::{MAX_ANSWER_BYTES, SharingRefusal};
@@ -37,7 +37,12 @@ impl SiteTable {
         table.is_shared = true;
         table.note_lost_answers(&at);
         match change {
-            SiteChange::Configure { refresh, group } => {
+            SiteChange::Configure {
+                cookies,
+                refresh,
+                group,
+            } => {
+                table.configure_cookies(site, cookies);
                 table.configure(site, refresh.as_deref(), group.as_deref())?;
             }
             SiteChange::Report { is_ok, version } => {
@@ -57,6 +62,7 @@ impl SiteTable {
             SiteChange::CancelRefresh => {
                 table.remove_note(site, &at)?;
             }
+            SiteChange::EndInterruption => table.end_interruption(site, &at)?,
         }
         table.check_settings(self)?;
         table.resolve_alerts(&at);
@@ -150,6 +156,28 @@ impl SiteTable {
             Some(_) => Err(SharingRefusal::RefreshInProgress),
             None => Ok(()),
         }
+    }
+
+    /// Makes the stored document current again for a site and its group. Its token may still be spent, so a rollback to
+    /// it keeps its guard.
+    fn end_interruption(&mut self, site: &str, at: &Circumstances) -> Result<(), SharingRefusal> {
+        let lock = at.lock.ok_or(SharingRefusal::LockLost)?;
+        let group = self.get(site).and_then(|entry| entry.details().group);
+        for entry in &mut self.entries {
+            let is_member =
+                entry.site == site || (group.is_some() && entry.details().group == group);
+            if !is_member || !entry.is_interrupted(at) {
+                continue;
+            }
+            if entry.has_lost_answers(at) {
+                // Lowering `generation` instead would give two different tokens the same number.
+                entry.saved_generation = entry.generation;
+            }
+            let details = entry.details_mut();
+            details.note.take_if(|note| *note != lock);
+            details.spent_until = Some(at.version);
+        }
+        Ok(())
     }
 
     /// Returns whether the site had a note. Only the holder that made it knows what became of the token.

@@ -87,11 +87,16 @@ pub(super) struct Details {
     pub(super) is_logged_out: bool,
     /// When a save has removed the whole site, after it had worked.
     pub(super) removed: Option<UnixMillis>,
+    /// The names of cookies that rotate, oldest first. Since format 16.
+    pub(super) rotating: Vec<String>,
+    /// The names of cookies that do not, oldest first. None is in `rotating`. Since format 16.
+    pub(super) steady: Vec<String>,
 }
 
 tagged_fields!(Details {} optional {
     1: patterns, 2: group, 3: report, 4: note, 5: answered, 6: spent, 7: renews, 8: answer_sizes, 9: good,
-    10: spent_until, 11: alert, 12: good_failed, 13: left_in, 14: is_logged_out, 15: removed
+    10: spent_until, 11: alert, 12: good_failed, 13: left_in, 14: is_logged_out, 15: removed, 16: rotating,
+    17: steady
 });
 
 impl Details {
@@ -116,6 +121,8 @@ static NO_DETAILS: Details = Details {
     left_in: None,
     is_logged_out: false,
     removed: None,
+    rotating: Vec::new(),
+    steady: Vec::new(),
 };
 
 #[derive(Clone, PartialEq, Eq)]

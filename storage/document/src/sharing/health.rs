@@ -64,6 +64,8 @@ impl SiteTable {
                 ends: self.end_of(entry),
                 reported: entry.details().report.map(|report| report.time),
                 refresh: entry.details().patterns.clone(),
+                rotating: entry.details().rotating.clone(),
+                steady: entry.details().steady.clone(),
                 group: self
                     .group_of(entry)
                     .map(|other| other.site.clone())

@@ -183,7 +183,9 @@ impl Merge<'_> {
         verdict: Verdict,
     ) {
         let is_exclusive = self.may_rotate_unnoted(difference);
-        if !is_exclusive && !any(members, |entry| entry.details.is_some()) {
+        let rotates =
+            self.is_rotation() && difference.stored.content.is_some() && difference.changes_login();
+        if !is_exclusive && !rotates && !any(members, |entry| entry.details.is_some()) {
             return;
         }
         let catches_up = self.any_generation(members, |generation, entry| {
@@ -195,9 +197,11 @@ impl Merge<'_> {
             && any(members, |entry| entry.details().note.is_some());
         let abandons = verdict == Verdict::Replace
             && (is_interrupted || any(members, |entry| entry.unsaved() > 0));
-        let spends = catches_up || was_noted || abandons || is_exclusive;
-        // Without an answer, only a refresh token tells the result of a refresh from the cookies of a logged-out page.
+        let spends = catches_up || was_noted || abandons || is_exclusive || rotates;
+        // Without an answer, only the client's word or a refresh token tells the result of a refresh from the cookies of a
+        // logged-out page.
         let has_result = catches_up
+            || (rotates && !is_interrupted)
             || (was_noted
                 && !is_interrupted
                 && !self.is_new_login()

@@ -124,6 +124,11 @@ impl Merge<'_> {
         })
     }
 
+    /// Whether the client says that the site itself has replaced the stored credentials.
+    pub(super) fn is_rotation(&self) -> bool {
+        self.by_site.is_some_and(|save| save.is_rotation) && !self.is_new_login()
+    }
+
     /// The save's generation of a site: the one that it names, or that of its base.
     fn generation(&self, entry: &Entry) -> Option<u64> {
         let named = self.by_site?.generation_of(&entry.site);
@@ -394,7 +399,8 @@ impl Merge<'_> {
             if report.is_ok {
                 replaces
             } else {
-                !logs_out && !is_logged_out
+                // A site also rotates the cookies of a guest.
+                !logs_out && !is_logged_out && !self.is_rotation()
             }
         });
         details.is_logged_out = is_logged_out;

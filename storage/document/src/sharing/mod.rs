@@ -6,7 +6,7 @@
 //! | `table`, `entry`, `history` | the site table and its bounds, one site, the earlier states of a site |
 //! | `codec`, `varint` | the stored bytes of the table |
 //! | `save`, `difference`, `merge` | a write of the document; the comparison and the decision for one site or group |
-//! | `change`, `settings` | reports and the steps of a refresh; patterns and groups |
+//! | `change`, `settings` | reports and the steps of a refresh; patterns, groups and cookie names |
 //! | `answers` | the stored answers to refresh requests |
 //! | `marks` | the last good state of each site, and its last refresh |
 //! | `restoration`, `rollback` | the document of a rollback; its rules and its report |
@@ -41,7 +41,7 @@ pub use restoration::Restoration;
 pub use rollback::{RestoredSite, RollbackReport};
 pub use table::{MAX_ABSENT_SITES, MAX_SITES, SiteTable};
 pub use types::{
-    Answer, Circumstances, Health, HealthReason, InvalidHealth, RefreshState, SaveBySite,
-    SaveError, SiteChange, SiteSave, SiteStatus, StoredAnswer,
+    Answer, Circumstances, CookieSettings, Health, HealthReason, InvalidHealth, RefreshState,
+    SaveBySite, SaveError, SiteChange, SiteSave, SiteStatus, StoredAnswer,
 };
 pub use unusable::Unusable;

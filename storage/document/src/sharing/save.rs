@@ -9,10 +9,12 @@ use super::merge::{Merge, Outcome};
 use super::table::{Coverage, MAX_SITES, SiteTable};
 use super::types::{Circumstances, SaveBySite, SaveError, SiteSave};
 use crate::change::PreparedDocument;
+use crate::error::DocumentError;
 use crate::field::Field;
 use crate::save::LOGIN;
 use crate::sections::Sections;
 use crate::site::{self, SiteDigest, Siteless};
+use crate::sites::lost_hosts;
 
 /// Most sites that one message names.
 const MAX_NAMED_SITES: usize = 5;
@@ -152,7 +154,32 @@ impl SiteTable {
         if siteless.ignores_change || (is_whole && siteless.ignores_removal) {
             warnings.push(SITELESS_STAY.to_owned());
         }
+        // The leader warns of a save of the whole login by itself.
+        let is_partial = by_site.sites.is_some() || by_site.base.is_some();
+        if is_partial && !by_site.is_rotation && !merge.outcome.changed.is_empty() {
+            warnings.extend(self.lost_hosts_warning(stored, &saved.sections, &merge.at)?);
+        }
         Ok(saved)
+    }
+
+    /// Names the hosts of which a save has removed everything, although their site stays.
+    fn lost_hosts_warning(
+        &self,
+        stored: &Sections,
+        saved: &Sections,
+        at: &Circumstances,
+    ) -> Result<Option<String>, DocumentError> {
+        let mut hosts = lost_hosts(stored, saved, at.now)?;
+        hosts.retain(|host| {
+            site::site_of(host).is_some_and(|site| self.get(&site).is_some_and(Entry::is_stored))
+        });
+        Ok((!hosts.is_empty()).then(|| {
+            format!(
+                "a site is saved as a whole, so the cookies and storage of hosts that the body lacks are removed: {}; \
+                 to keep them, load the session before the login, or use another name",
+                list(&hosts)
+            )
+        }))
     }
 
     /// Adds the group and the pattern that come with a save.

@@ -1,14 +1,48 @@
-//! Refresh patterns and groups, and their limits. The server stores patterns; only the packages match them.
+//! Refresh patterns, groups and names of cookies, and their limits. The server stores patterns and names; only the
+//! packages use them.
 
 use primitives::sharing::{MAX_GROUP_SITES, MAX_PATTERN_BYTES, MAX_PATTERNS, SharingRefusal};
 
-use super::entry::Entry;
+use super::entry::{Details, Entry};
 use super::table::{MAX_ABSENT_SITES, SiteTable};
+use super::types::CookieSettings;
 
 /// Largest size of the patterns of all sites, in bytes.
 const MAX_SESSION_PATTERN_BYTES: usize = 32 * 1024;
+/// Most names in each of a site's two lists of cookies.
+const MAX_COOKIE_NAMES: usize = 32;
+/// Longest name in those lists, in bytes.
+const MAX_COOKIE_NAME_BYTES: usize = 128;
+/// Largest size of those lists of all sites, in bytes.
+const MAX_SESSION_COOKIE_NAME_BYTES: usize = 32 * 1024;
 
 impl SiteTable {
+    /// Changes a site's lists of cookies. Agents learn a name again when it is missing, so no limit refuses one.
+    pub(super) fn configure_cookies(&mut self, site: &str, settings: &CookieSettings) {
+        if *settings == CookieSettings::default() {
+            return;
+        }
+        let others = self.entries.iter().filter(|entry| entry.site != site);
+        let taken: usize = others.map(|entry| name_bytes(entry.details())).sum();
+        let details = self.entry(site).details_mut();
+        add_names(&mut details.rotating, settings.rotating.as_deref(), &[]);
+        details
+            .steady
+            .retain(|name| !details.rotating.contains(name));
+        add_names(
+            &mut details.steady,
+            settings.steady.as_deref(),
+            &details.rotating,
+        );
+        while name_bytes(details) > MAX_SESSION_COOKIE_NAME_BYTES.saturating_sub(taken) {
+            if details.steady.is_empty() {
+                details.rotating.remove(0);
+            } else {
+                details.steady.remove(0);
+            }
+        }
+    }
+
     pub(super) fn configure(
         &mut self,
         site: &str,
@@ -123,6 +157,27 @@ impl SiteTable {
         }
         Ok(())
     }
+}
+
+/// Adds the names that are not `excluded`, and drops the oldest ones that no longer fit. An empty list clears.
+fn add_names(stored: &mut Vec<String>, added: Option<&[String]>, excluded: &[String]) {
+    if added.is_some_and(<[String]>::is_empty) {
+        stored.clear();
+    }
+    for name in added.unwrap_or_default() {
+        if name.len() <= MAX_COOKIE_NAME_BYTES && !stored.contains(name) && !excluded.contains(name)
+        {
+            if stored.len() >= MAX_COOKIE_NAMES {
+                stored.remove(0);
+            }
+            stored.push(name.clone());
+        }
+    }
+}
+
+fn name_bytes(details: &Details) -> usize {
+    let names = details.rotating.iter().chain(&details.steady);
+    names.map(String::len).sum()
 }
 
 fn check_group_size(size: usize) -> Result<(), SharingRefusal> {

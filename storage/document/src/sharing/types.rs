@@ -7,6 +7,7 @@ use bincode::{Decode, Encode};
 use primitives::codec::Blob;
 use primitives::id::Version;
 use primitives::sharing::{LockToken, SharingRefusal};
+use primitives::tagged::Added;
 use primitives::tagged_fields;
 use primitives::time::UnixMillis;
 
@@ -110,11 +111,15 @@ pub struct SiteStatus {
     pub group: Vec<String>,
     /// Whether the stored state is the last good one, so that another report of `ok` adds nothing to the history.
     pub is_last_good: bool,
+    /// The names of cookies that agents have seen rotate.
+    pub rotating: Vec<String>,
+    /// The names of cookies that agents have seen stay the same.
+    pub steady: Vec<String>,
 }
 
 tagged_fields!(SiteStatus {
     1: site, 2: is_stored, 3: generation, 4: saved_generation, 5: refresh_state, 6: health, 7: reason
-} optional { 8: ends, 9: reported, 10: refresh, 11: group, 12: is_last_good });
+} optional { 8: ends, 9: reported, 10: refresh, 11: group, 12: is_last_good, 13: rotating, 14: steady });
 
 /// A site's answer to a refresh request. `Debug` shows only its status.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -160,6 +165,7 @@ pub struct StoredAnswer {
 
 /// The parameters of a save by site.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct SaveBySite {
     /// The sites that the save may change. `None`: all.
     pub sites: Option<Vec<String>>,
@@ -175,10 +181,12 @@ pub struct SaveBySite {
     pub group: Vec<String>,
     /// Whether the client has just logged in, so that even the stored credentials are valid.
     pub is_new_login: bool,
+    /// Whether the site has replaced the stored credentials by those of the save. Since format 16.
+    pub is_rotation: bool,
 }
 
 tagged_fields!(SaveBySite {} optional {
-    1: sites, 2: base, 3: generations, 4: keeps_on_conflict, 5: refresh, 6: group, 7: is_new_login
+    1: sites, 2: base, 3: generations, 4: keeps_on_conflict, 5: refresh, 6: group, 7: is_new_login, 8: is_rotation
 });
 
 impl SaveBySite {
@@ -194,11 +202,24 @@ impl SaveBySite {
     }
 }
 
+/// The names of cookies in a [`SiteChange::Configure`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CookieSettings {
+    /// Cookies that the site rotates.
+    pub rotating: Option<Vec<String>>,
+    /// Cookies that it does not.
+    pub steady: Option<Vec<String>>,
+}
+
+tagged_fields!(CookieSettings {} optional { 1: rotating, 2: steady });
+
 /// A change of one site that makes no version.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum SiteChange {
     /// Each list adds to the stored one, and an empty list clears it.
     Configure {
+        /// Names of cookies. Since format 16.
+        cookies: Added<CookieSettings>,
         /// Patterns of refresh requests.
         refresh: Option<Vec<String>>,
         /// Other sites of the same login.
@@ -220,6 +241,8 @@ pub enum SiteChange {
     StoreAnswer(Answer),
     /// Ends a refresh that has not spent the token.
     CancelRefresh,
+    /// Lets the lock's holder send the stored token of an interrupted site or group once more. Since format 16.
+    EndInterruption,
 }
 
 /// What the table needs to know of its session.

@@ -1,10 +1,12 @@
 //! The contract of `docs/reference/sharing-api.md`, through the real gateway and service.
 
+mod allowance;
 mod audit;
 mod history_routes;
 mod last_good;
 mod locks;
 mod sites;
+mod turns;
 
 use std::sync::Arc;
 

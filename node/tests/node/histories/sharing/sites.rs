@@ -168,7 +168,7 @@ async fn a_refresh_without_an_end_needs_a_new_login() {
 }
 
 /// Reads a stream until it has a whole event with the text `wanted`. Returns what was read.
-async fn read_until(stream: &mut Response, wanted: &str) -> String {
+pub(super) async fn read_until(stream: &mut Response, wanted: &str) -> String {
     let mut text = String::new();
     while !(text.contains(wanted) && text.ends_with("\n\n")) {
         let chunk = timeout(Duration::from_secs(10), stream.chunk()).await;
@@ -206,4 +206,37 @@ async fn a_report_needs_no_lock_and_reaches_the_watches_that_ask() {
     assert!(!events.contains("health"), "{events}");
     let late = owner.send("POST @shop/health", report).await;
     assert_eq!(late.body["ignored"], true);
+}
+
+#[tokio::test]
+async fn the_next_holder_may_try_an_interrupted_refresh_once_more() {
+    let (owner, _) = Agent::start().await;
+    let holder = owner.lock("@shop").await;
+    begin_refresh(&holder, 1).await.with_status(200);
+    holder.ask("DELETE @shop/lock").await.with_status(204);
+    let end = "DELETE @shop/refresh?site=shop.test&interrupted=true";
+    holder.ask(end).await.assert_error(409, "lock_lost");
+    let next = owner.lock("@shop").await;
+    assert_eq!(next.ask(end).await.shop()["health"], "unknown");
+    begin_refresh(&next, 1).await.with_status(200);
+}
+
+#[tokio::test]
+async fn a_site_shows_its_rotating_and_steady_cookies_only_if_it_has_some() {
+    let (owner, _) = Agent::start().await;
+    let settings = json!({"site": "shop.test", "rotating": ["sid"], "steady": ["sid", "lang"]});
+    let sites = owner.send("PATCH @shop/sites", settings).await;
+    assert_eq!(sites.shop()["rotating"], json!(["sid"]));
+    assert_eq!(sites.shop()["steady"], json!(["lang"]));
+    assert_eq!(sites.body["sites"]["mail.test"].get("rotating"), None);
+}
+
+#[tokio::test]
+async fn a_login_at_another_host_of_a_site_names_the_host_that_it_replaces() {
+    let (owner, _) = Agent::start().await;
+    let cookie = json!({"name": "sid", "value": "s", "domain": "staging.shop.test", "path": "/"});
+    let state = json!({"cookies": [cookie], "origins": []});
+    let saved = owner.send("PUT @shop?sites=staging.shop.test", state).await;
+    let warnings = saved.body["warnings"].to_string();
+    assert!(warnings.contains("removed: `www.shop.test`;"), "{saved:?}");
 }

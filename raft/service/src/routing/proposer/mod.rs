@@ -265,7 +265,7 @@ impl Proposer {
         let bytes = deleted.map_or(0, |live| live.plain_bytes);
         let _room = self
             .storage_limits
-            .admit_bytes(session_key.tenant, None, bytes)
+            .admit_bytes(session_key.tenant, None, bytes, false)
             .await?;
         let outcome = group.propose(command, until).await?;
         if !matches!(outcome, Outcome::Rejected(_)) {

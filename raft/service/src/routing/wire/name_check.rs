@@ -58,6 +58,14 @@ impl NameCheck {
         matches!(self.action, NameAction::Use(_) | NameAction::Save(_))
     }
 
+    /// The name by which a client has addressed the session.
+    pub(crate) const fn addressed_name(&self) -> Option<&SessionName> {
+        match &self.action {
+            NameAction::Use(name) | NameAction::Save(name) => Some(name),
+            _ => None,
+        }
+    }
+
     /// Whether the write changes a name without a client's request for that.
     pub(crate) const fn is_by_system(&self) -> bool {
         matches!(self.action, NameAction::Remove(_) | NameAction::GiveBack(_))

@@ -1,10 +1,12 @@
 //! What the node of a client and the leader both know of a request for a lock: its ticket, and what it waits for.
 
+use std::time::Duration;
+
 use bincode::{Decode, Encode};
 use document::sharing::Health;
-use interface::{ShareOp, WriteOp, WriteRequest};
+use interface::{Failure, Refused, ShareOp, WriteOp, WriteRequest};
 use model::codec;
-use model::sharing::Ticket;
+use model::sharing::{SharingRefusal, Ticket};
 
 /// What a request waits for on its session's leader. The wait changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -21,6 +23,28 @@ pub(crate) fn share_op(request: &WriteRequest) -> Option<&ShareOp> {
         WriteOp::Share(op) => Some(op),
         _ => None,
     }
+}
+
+/// How long a request may wait for other clients. `None` for a write that is tried once.
+pub(crate) fn wait_of(request: &WriteRequest) -> Option<Duration> {
+    let turn_wait = Some(request.options.turn_wait).filter(|wait| !wait.is_zero());
+    share_op(request).map(ShareOp::wait).or(turn_wait)
+}
+
+/// The ticket of a write that waits for turns. It has a place in the lock's queue, but never takes the lock: as the
+/// holder, it would win merges that it must lose.
+pub(crate) fn writer_ticket(request: &WriteRequest) -> Option<Ticket> {
+    (!request.options.turn_wait.is_zero()).then_some(Ticket(request.request.0))
+}
+
+/// Whether a turn has refused a request.
+pub(crate) const fn is_turn(refused: &Refused) -> bool {
+    matches!(refused, Refused::Sharing(SharingRefusal::Locked { is_turn, .. }) if is_turn.0)
+}
+
+/// The same for a request's result.
+pub(crate) const fn has_met_turn<T>(result: &Result<T, Failure>) -> bool {
+    matches!(result, Err(Failure::Refused(refused)) if is_turn(refused))
 }
 
 /// Whether a write needs format 15.

@@ -10,6 +10,7 @@ use model::format::Format;
 use model::id::{SessionId, SessionKey, Version};
 use model::name::SessionName;
 use model::shard::{BindingBasis, NameBinding};
+use model::sharing::MAX_TURN_WAIT;
 use model::tenant::Policy;
 use model::tenant::service::Access;
 use tokio::time::Instant;
@@ -19,6 +20,7 @@ use super::assign::{unbound, unchanged};
 use crate::encryption::secret::random;
 use crate::routing::wire::name_check::{NameAction, NameCheck};
 use crate::routing::wire::payloads::Swap;
+use crate::routing::wire::sharing::has_met_turn;
 
 /// How long a failed naming tries to end its claim. Otherwise the claim ends at the request's deadline.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -155,7 +157,15 @@ impl<'a> Naming<'a> {
             }
             self.claim = Some(stored);
             let check = NameCheck::new(self.action.clone(), &binding);
-            match Box::pin(names.writes.write(request, Some(&check), &NoPermit)).await {
+            let mut written =
+                Box::pin(names.writes.write(request.clone(), Some(&check), &NoPermit)).await;
+            if has_met_turn(&written) {
+                // The claim ends with the request's `not_after`, and so does the wait.
+                request.options.turn_wait = MAX_TURN_WAIT;
+                written =
+                    Box::pin(names.writes.write_or_wait(request, Some(&check), &NoPermit)).await;
+            }
+            match written {
                 Err(Failure::Refused(Refused::OutdatedBinding(now))) => state = now,
                 end => return end.map(drop),
             }

@@ -17,7 +17,7 @@ use super::repeats::Repeat;
 use super::sharing::{can_create, of_former_session, shorten_wait, without_session};
 use crate::routing::deadline::deadline_in;
 use crate::routing::wire::name_check::{NameAction, NameCheck};
-use crate::routing::wire::sharing::share_op;
+use crate::routing::wire::sharing::{share_op, wait_of};
 
 /// The versions that belong to one session.
 fn versions_of(
@@ -79,7 +79,7 @@ impl Names {
         let (action, birth) = action_and_birth(&write);
         let deadline = deadline_in(request.not_after.since(self.node.clock.now()));
         let mut lookup = NameLookup::new(self, request.tenant, name, birth, deadline, permit);
-        let wait_end = share_op(request).map(|op| deadline_in(op.wait()));
+        let wait_end = wait_of(request).map(deadline_in);
         let mut found = lookup.first().await;
         let mut repeat = Repeat::of(self, &write, deadline, permit);
         // A request for the lock or the sites stores no key.

@@ -40,11 +40,13 @@ pub(super) fn without_session(failure: Failure, request: &WriteRequest) -> Failu
 
 /// Lets a wait end at `end`, however many bindings the request has tried. A request that waits still joins the queue.
 pub(super) fn shorten_wait(request: &mut WriteRequest, end: Instant) {
+    let left = end.saturating_duration_since(Instant::now());
+    let left = left.max(Duration::from_millis(1));
+    request.options.turn_wait = left.min(request.options.turn_wait);
     if let WriteOp::Share(op) = &mut request.op
         && let ShareOp::Acquire { wait, .. } | ShareOp::AwaitHealth { wait, .. } = &mut **op
     {
-        let left = end.saturating_duration_since(Instant::now());
-        *wait = left.max(Duration::from_millis(1)).min(*wait);
+        *wait = left.min(*wait);
     }
 }
 

@@ -6,13 +6,17 @@
 
 use std::time::Duration;
 
+use document::sharing::Circumstances;
 use interface::{LockStatus, Refused, ShareOp, SharingReport, WriteOp, wait_released};
 use model::id::{SessionKey, Version};
 use model::scope::KeyScope;
 use model::shard::{
     Command, Live, Lock, LockUpdate, Outcome, Record, Rejection, ShardHead, Share, SharingState,
 };
-use model::sharing::{DEFAULT_LOCK_TTL, LockToken, MAX_HOLDER_BYTES, MAX_LOCK_TTL, SharingRefusal};
+use model::sharing::{
+    DEFAULT_LOCK_TTL, LockToken, MAX_HOLDER_BYTES, MAX_LOCK_TTL, SharingRefusal, Ticket,
+};
+use model::tagged::Added;
 use model::time::UnixMillis;
 
 use super::propose::rejected;
@@ -21,11 +25,12 @@ use super::{RoundResult, ShardWriter, WriteJob};
 use crate::encryption::content::{self, ContentError};
 use crate::encryption::index_tokens::IndexTokenizer;
 use crate::encryption::secret::random;
-use crate::encryption::sharing::{open_holder, seal_holder};
+use crate::encryption::sharing::{circumstances, open_holder, seal_holder};
 use crate::encryption::tenant_keys::tenant_keys;
 use crate::error::{NotReadyReason, TryError, from_tick_error};
 use crate::node::view::View;
 use crate::routing::wire::name_check::NameCheck;
+use crate::routing::wire::sharing::writer_ticket;
 use crate::sessions::waiters::{PLACE_TTL, QueueFull};
 
 /// Commits the end of a lock that is over at `now`, unless the log has it. Returns whether it did: `view` is then outdated.
@@ -61,12 +66,17 @@ fn locked(
     view: &View,
     mut holder: String,
     until: UnixMillis,
+    is_turn: bool,
 ) -> Result<SharingRefusal, TryError> {
     let SessionKey { tenant, session } = job.session_key();
     if !job.sees_placeholder() && Record::load(view, tenant, session)?.is_none() {
         holder.clear();
     }
-    Ok(SharingRefusal::Locked { holder, until })
+    Ok(SharingRefusal::Locked {
+        holder,
+        is_turn: Added(is_turn),
+        until,
+    })
 }
 
 impl WriteJob<'_> {
@@ -77,6 +87,14 @@ impl WriteJob<'_> {
             Some(KeyScope::Tag(_)) => false,
             Some(KeyScope::Prefix(_)) => self.name.is_some(),
         }
+    }
+
+    /// Whether this is a holder's save of credentials that the site has replaced, in a rotation or a refresh.
+    pub(super) fn saves_rotation(&self) -> bool {
+        let options = &self.request.options;
+        let by_site = options.by_site.as_ref();
+        options.lock.is_some()
+            && by_site.is_some_and(|save| save.is_rotation || !save.generations.is_empty())
     }
 
     /// Whether the write has the token of the live lock, has none while no lock lives, or needs none.
@@ -151,7 +169,8 @@ impl ShardWriter {
             .unwrap_or(error)
     }
 
-    /// Ends the round of a request that lacks the token of the live lock.
+    /// Ends the round of a request that lacks the token of the live lock. A write that waits for turns gets a place in
+    /// the queue. No lock is granted while that place is the first.
     pub(super) async fn refuse_for_lock(
         &self,
         job: &WriteJob<'_>,
@@ -161,7 +180,11 @@ impl ShardWriter {
     ) -> Result<RoundResult, TryError> {
         if let (Some(lock), None) = (state.live_lock(now), job.request.options.lock) {
             let holder = self.holder_of(view, job.session_key(), lock)?;
-            return Ok(refuse(locked(job, view, holder, lock.until)?));
+            let refusal = locked(job, view, holder, lock.until, lock.is_turn)?;
+            return match writer_ticket(job.request).filter(|_| lock.is_turn) {
+                Some(ticket) => self.enqueue(job.session_key(), ticket, "", refusal),
+                None => Ok(refuse(refusal)),
+            };
         }
         if commit_lock_end(job, view, state, now).await? {
             return Ok(RoundResult::Again);
@@ -221,20 +244,37 @@ impl ShardWriter {
             }
             Some(lock) => {
                 let present = self.holder_of(round.view, key, lock)?;
-                locked(round.job, round.view, present, lock.until)?
+                locked(round.job, round.view, present, lock.until, lock.is_turn)?
             }
             None => {
                 let Some(next) = self.waiters.other_first(key, round.ticket) else {
                     let token = inherited.unwrap_or_else(|| LockToken(random()));
                     return self.set_lock(round, token, ttl, holder).await;
                 };
-                locked(round.job, round.view, next, round.now.plus(PLACE_TTL))?
+                locked(
+                    round.job,
+                    round.view,
+                    next,
+                    round.now.plus(PLACE_TTL),
+                    false,
+                )?
             }
         };
         if round.op.wait().is_zero() {
             return Ok(refuse(refusal));
         }
-        match self.waiters.join(key, round.ticket, holder) {
+        self.enqueue(key, round.ticket, holder, refusal)
+    }
+
+    /// Gives a refused request its place in the queue.
+    fn enqueue(
+        &self,
+        key: SessionKey,
+        ticket: Ticket,
+        holder: &str,
+        refusal: SharingRefusal,
+    ) -> Result<RoundResult, TryError> {
+        match self.waiters.join(key, ticket, holder) {
             Ok(()) => Ok(refuse(refusal)),
             Err(QueueFull::Session) => Ok(refuse(SharingRefusal::TooManyWaiters)),
             Err(QueueFull::Node) => Err(TryError::Busy),
@@ -270,6 +310,7 @@ impl ShardWriter {
         if round.version == Version::ZERO && round.state.live_lock(round.now).is_none() {
             return Ok(RoundResult::Refuse(Refused::NotFound));
         }
+        self.failures.note(round);
         let breaks = *round.op == ShareOp::Break && round.state.live_lock(round.now).is_some();
         let by = round.job.request.options.by.as_ref().filter(|_| breaks);
         // A break is proposed also without a lock: its ticket keeps a repetition from ending the next one.
@@ -318,10 +359,11 @@ impl ShardWriter {
                 until,
                 holder: seal_holder(&sealing_key, key, holder),
                 takeover_ttl: survives.then(|| ttl.min(DEFAULT_LOCK_TTL)),
+                is_turn: renewed.map_or(job.request.options.is_turn, |lock| lock.is_turn),
             }),
             ..round.command()
         };
-        let report = SharingReport {
+        let mut report = SharingReport {
             lock: Some(LockStatus {
                 token: Some(token),
                 holder: holder.to_owned(),
@@ -329,6 +371,19 @@ impl ShardWriter {
             }),
             ..SharingReport::default()
         };
+        if matches!(round.op, ShareOp::Acquire { .. }) {
+            report.failure = Added(self.failures.recent(round));
+        }
+        // The grant applies only to this version and sequence, so these are the sites that its holder finds.
+        if let Some(live) = round.live.filter(|_| job.request.options.is_turn) {
+            let table = self.site_table(round.view, key, live, &sealing_key).await?;
+            let at = Circumstances {
+                lock: Some(token),
+                ..circumstances(live, round.now)
+            };
+            report.sites = table.statuses(at, None, None).map_err(Refused::Sharing)?;
+            report.is_encrypted = table.is_encrypted();
+        }
         self.propose_share(round, share, report).await
     }
 }

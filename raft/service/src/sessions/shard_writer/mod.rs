@@ -18,6 +18,7 @@
 mod change;
 mod chunks;
 mod clean_report;
+mod failures;
 mod kept_report;
 mod locks;
 pub(crate) mod merge;
@@ -61,7 +62,7 @@ use crate::routing::deadline::time_left;
 use crate::routing::proposer::Proposer;
 use crate::routing::retry::retry_pause;
 use crate::routing::wire::name_check::NameCheck;
-use crate::routing::wire::sharing::uses_sharing;
+use crate::routing::wire::sharing::{is_turn, uses_sharing, writer_ticket};
 use crate::sessions::cache::DecryptedDocument;
 use crate::sessions::documents::Documents;
 use crate::sessions::queue::{LockError, SessionQueues, WriteLock};
@@ -69,6 +70,7 @@ use crate::sessions::waiters::Waiters;
 use crate::tenancy::session_limits::SessionLimits;
 use crate::tenancy::storage_limits::StorageLimits;
 use chunks::Uploads;
+use failures::Failures;
 use merge::Expiry;
 use raft_api::shard::ShardGroup;
 use sites::SiteWrite;
@@ -191,6 +193,7 @@ pub(crate) struct ShardWriter {
     queues: Arc<SessionQueues>,
     uploads: Arc<Uploads>,
     pub(crate) waiters: Waiters,
+    failures: Failures,
 }
 
 impl ShardWriter {
@@ -208,6 +211,7 @@ impl ShardWriter {
             queues: Arc::clone(&core.queues),
             uploads: Arc::default(),
             waiters: Waiters::default(),
+            failures: Failures::default(),
         }
     }
 
@@ -220,6 +224,11 @@ impl ShardWriter {
             WriteOp::Share(op) => Box::pin(self.share_here(job, op)).await,
             _ => self.apply_here(job).await,
         };
+        if let Some(ticket) = writer_ticket(job.request)
+            && !matches!(&applied, Err(TryError::Refused(refused)) if is_turn(refused))
+        {
+            self.waiters.served(job.session_key(), ticket);
+        }
         let mut reply = match applied {
             Ok(reply) => reply,
             Err(error) => return Err(Box::pin(self.confirm_error(job, error)).await),

@@ -84,7 +84,12 @@ impl ShardWriter {
         let after = u64::try_from(change.plain.sections.len()).unwrap_or(u64::MAX);
         let _room = match self
             .storage_limits
-            .admit_bytes(job.session_key().tenant, change.before, after)
+            .admit_bytes(
+                job.session_key().tenant,
+                change.before,
+                after,
+                job.saves_rotation(),
+            )
             .await
         {
             Ok(room) => room,

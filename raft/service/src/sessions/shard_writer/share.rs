@@ -42,6 +42,8 @@ pub(super) struct ShareRound<'a> {
     pub(super) now: UnixMillis,
     /// [`Version::ZERO`] for a placeholder.
     pub(super) version: Version,
+    /// `None` for a placeholder.
+    pub(super) live: Option<&'a Live>,
     pub(super) state: &'a SharingState,
 }
 
@@ -172,6 +174,7 @@ impl ShardWriter {
             view: &view,
             now,
             version: live.as_ref().map_or(Version::ZERO, |live| live.version),
+            live: live.as_ref(),
             state: live.as_ref().map_or(&placeholder, Live::sharing),
         };
         // A locked placeholder keeps its binding open, so only a request that would make one needs the check.

@@ -6,6 +6,7 @@ mod locks;
 mod restores;
 mod rollbacks;
 mod sites;
+mod turns;
 mod waiters;
 
 use std::pin::Pin;

@@ -8,10 +8,12 @@ mod random;
 mod refresh_tokens;
 mod refreshes;
 mod rollbacks;
+mod rotations;
 
 use primitives::codec::Blob;
 use primitives::id::Version;
 use primitives::sharing::{LockToken, SharingRefusal};
+use primitives::tagged::Added;
 use primitives::time::UnixMillis;
 
 use super::*;
@@ -213,6 +215,7 @@ impl Session {
         self.change(
             site,
             &SiteChange::Configure {
+                cookies: Added::default(),
                 refresh: None,
                 group: Some(names(others)),
             },
@@ -223,6 +226,7 @@ impl Session {
         self.change(
             site,
             &SiteChange::Configure {
+                cookies: Added::default(),
                 refresh: Some(names(patterns)),
                 group: None,
             },

@@ -48,9 +48,11 @@ pub struct Lock {
     /// The time for which a takeover renews the lock. `None` if a takeover ends it, because the successor region may
     /// miss its end. Since format 16.
     pub takeover_ttl: Option<Duration>,
+    /// Whether it is held for one browser request, so that writes without a token wait for it. Since format 16.
+    pub is_turn: bool,
 }
 
-tagged_fields!(Lock { 1: token, 2: ticket, 3: until, 4: holder } optional { 5: takeover_ttl });
+tagged_fields!(Lock { 1: token, 2: ticket, 3: until, 4: holder } optional { 5: takeover_ttl, 6: is_turn });
 
 /// The lock, the site table and the answers of a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -80,6 +80,7 @@ impl Shard {
             until: self.now.plus(TTL),
             holder: blob("h"),
             takeover_ttl: None,
+            is_turn: false,
         };
         Share {
             lock: LockUpdate::Set(lock),

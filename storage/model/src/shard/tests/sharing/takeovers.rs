@@ -13,6 +13,7 @@ fn lock(takeover_ttl: Option<Duration>) -> Lock {
         until: START.plus(TTL),
         holder: blob("h"),
         takeover_ttl,
+        is_turn: false,
     }
 }
 
@@ -107,4 +108,14 @@ fn the_bytes_of_surviving_locks_and_of_takeovers_stay() {
         };
         assert_bytes(&promote, &format!("06 00 07 01 08 02 {added} 01 00"));
     }
+}
+
+#[test]
+fn a_turn_adds_one_field_to_the_bytes_of_a_lock() {
+    let turn = Lock {
+        is_turn: true,
+        ..lock(None)
+    };
+    let [plain, turn] = [lock(None), turn].map(|lock| hex::encode(codec::encode(&lock)));
+    assert_eq!(turn.strip_suffix("060100"), plain.strip_suffix("00"));
 }
