@@ -4,7 +4,10 @@ import js from '@eslint/js';
 import { defineConfig } from 'eslint/config';
 import typescript from 'typescript-eslint';
 
-const globals = ['Buffer', 'URL', 'console', 'fetch', 'performance', 'process', 'setTimeout'];
+const globals = [
+  'Blob', 'Buffer', 'Response', 'URL', 'atob', 'btoa', 'console', 'fetch', 'performance', 'process', 'setTimeout',
+  'structuredClone',
+];
 
 export default defineConfig(
   { ignores: ['**/node_modules/', 'tests/types.mts'] },

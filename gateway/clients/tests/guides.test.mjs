@@ -189,10 +189,10 @@ guide('guides/troubleshooting.md', { js: RARE, python: {} }, async (scene) => {
   await reader.shell('test -s check.png');
   assert.equal((await psp.status('shop')).sites[SITE].health, 'ok');
 
-  // A login that the site has ended leads to "A refresh failed".
+  // A login that the site has ended leads to "The site ended the login".
   const { value } = (await psp.load('shop')).origins[0].localStorage.find(({ name }) => name === 'access_token');
   await fetch(`${shop.url}/api/logout`, { method: 'POST', headers: { Authorization: `Bearer ${value}` } });
-  assert.match(await probe(), /refresh request with status 401/);
+  assert.match(await probe(), /`check` returned false/);
   assert.equal((await psp.status('shop')).sites[SITE].reason, 'reported');
 });
 
@@ -289,11 +289,10 @@ test('every guide is followed', () => {
   assert.deepEqual(readdirSync(join(DOCS, 'guides')).filter((name) => !followed.has(`guides/${name}`)), []);
 });
 
-test('both packages have the warnings that troubleshooting.md quotes', () => {
+test('the packages have the messages that troubleshooting.md quotes', () => {
   const quotes = readFileSync(join(DOCS, 'guides/troubleshooting.md'), 'utf8').match(/(?<=^> ).*/gm);
-  for (const folder of ['js/src', 'python/src']) {
-    const source = readdirSync(join(CLIENTS, folder), { recursive: true }).filter((name) => /\.(ts|py)$/.test(name))
-      .map((name) => readFileSync(join(CLIENTS, folder, name), 'utf8')).join().replaceAll('\\`', '`');
-    assert.deepEqual(quotes.flatMap((quote) => quote.split('…')).filter((part) => !source.includes(part.trim())), []);
-  }
+  const source = ['js/src', 'python/src'].flatMap((folder) => readdirSync(join(CLIENTS, folder), { recursive: true })
+    .filter((name) => /\.(ts|py)$/.test(name)).map((name) => readFileSync(join(CLIENTS, folder, name), 'utf8')))
+    .join().replaceAll('\\`', '`');
+  assert.deepEqual(quotes.flatMap((quote) => quote.split('…')).filter((part) => !source.includes(part.trim())), []);
 });

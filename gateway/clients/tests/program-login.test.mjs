@@ -15,6 +15,7 @@ import { startBoundSite } from './program/bound-site.mjs';
 import { ALWAYS, CHROMIUM, RARE, start, until } from './program/commands.mjs';
 import { startDisplay, startPerson } from './program/person.mjs';
 import { startCluster } from './support/cluster.mjs';
+import { startPages } from './support/pages.mjs';
 import { CLIENTS } from './support/programs.mjs';
 
 let cluster, display, psp;
@@ -302,6 +303,29 @@ test('a session that is bound to the device is named, and not saved', RARE, asyn
   await login.says(/Not portable: bank\.localhost/);
   await login.ends(1);
   await assert.rejects(psp.load('bank'), SessionNotFoundError);
+});
+
+test('a login keeps the hosts of its site that it never visited', RARE, async (t) => {
+  const { name, person, login } = await begin(t, ['--until', 'text=Welcome']);
+  await psp.save(name, [cookie('app.shop')], { sites: ['shop.localhost'] });
+  await person.givesPassword();
+  await person.givesCode();
+  await login.ends(0, /Saved shop\.localhost/);
+  const domains = (await psp.load(name)).cookies.map(({ domain }) => domain);
+  assert.deepEqual([...new Set(domains)].sort(), ['app.shop.localhost', 'other.localhost', 'shop.localhost']);
+});
+
+test("a token in another site's frame is saved with the login, and one for a bound key is named", RARE, async (t) => {
+  const site = await startPages(t, {
+    '/framed': (at) => `<iframe src="${at('vault')}/vault"></iframe>`,
+    '/vault': () => '<body><script>localStorage.token = "0123456789abcdef"; document.body.append("Welcome")</script>',
+    '/bound': () => `<body><script>localStorage.token = "0123456789abcdef";
+      fetch('/api', { headers: { DPoP: 'proof' } }).then(() => document.body.append('Welcome'))</script>`,
+  });
+  const logIn = (name, path) => start(t, ['login', name, site.at('shop') + path, '--until', 'text=Welcome']);
+  await logIn('framed', '/framed').ends(0, /Saved shop\.localhost, vault\.localhost/);
+  assert.match(JSON.stringify(await psp.load('framed')), /vault.*0123456789abcdef/);
+  await logIn('bound', '/bound').ends(1, /Not portable: shop\.localhost.*Nothing was saved/s);
 });
 
 test('--from-cdp takes only the named sites, and leaves the browser as it is', RARE, async (t) => {

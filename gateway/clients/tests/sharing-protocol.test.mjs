@@ -4,19 +4,15 @@ import assert from 'node:assert/strict';
 import { AsyncResource } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { until } from '../../../chaos-tests/browser/cluster.mjs';
 import { PSPError } from '../js/dist/index.js';
-import { bridge, textOf } from '../js/dist/sharing/answers.js';
-import { Lent } from '../js/dist/sharing/playwright/driver.js';
-import { unshared } from '../js/dist/sharing/playwright/exchanges.js';
 import { SessionApi } from '../js/dist/sharing/api.js';
-import { Step } from '../js/dist/sharing/tokens.js';
-import { SITE, ScriptedDriver, storage } from './sharing/scripted.mjs';
-import {
-  EXPIRED, FIRST, base64, browserOf, client, loggedIn, psp, refresh, scripted,
-} from './sharing/scripted-logins.mjs';
+import { Transport } from '../js/dist/transport.js';
+import { SITE, cookie, jar, storage } from './sharing/scripted.mjs';
+import { client, fail, loggedIn, psp, refresh, scripted } from './sharing/scripted-logins.mjs';
 
-const fail = () => Promise.reject(new Error('mine'));
+const FIRST = randomUUID();
 
 test('`check` marks a loaded, a saved and a refreshed login as good, and no state that it has not seen', async () => {
   const { name, use } = await loggedIn();
@@ -44,75 +40,6 @@ test('a login in the middle of the work is marked as good', async () => {
   assert.deepEqual([site.logins, version, goodFor], [1, '1.2', [SITE]]);
 });
 
-test('an answer without a Date expires', async (t) => {
-  const { use } = await loggedIn();
-  await use(async (idle) => {
-    await use(refresh);
-    t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 31_000 });
-    await idle.refresh();
-    assert.deepEqual(idle.events, ['restore']);
-  });
-});
-
-test('a page stores an expired answer that no agent has saved, and cannot use it', async () => {
-  const { site, use, stored } = await loggedIn();
-  site.members = { access: EXPIRED, refresh: 'second' };
-  await assert.rejects(use(refresh, { script: () => ({ store: () => assert.fail('dies') }) }), /dies/);
-  await use(async (page) => {
-    await page.refresh();
-    assert.deepEqual(page.events, ['paused answer', 'reload']);
-  });
-  assert.match(await stored(), /second/);
-});
-
-test('a token that a saved state hides is not sent twice', async () => {
-  const { site, use } = await loggedIn();
-  // Each new page decrypts the first token, although the storage seems to show the answer.
-  const script = () => ({ token: () => FIRST });
-  site.members = { access: EXPIRED };
-  await use(refresh, { script });
-  await use(async (page) => {
-    await page.refresh();
-    assert.deepEqual(site.seen, [FIRST]);
-    assert.deepEqual(page.answer.headers.map(({ name }) => name), ['date']);
-  }, { script });
-});
-
-test('neither a logout nor a small change passes for an encrypted token', () => {
-  const [sealed, access] = [base64(FIRST), randomUUID()];
-  const request = { url: `https://${SITE}`, headers: {}, body: `refresh=${FIRST}` };
-  const answer = { headers: [], body: base64(JSON.stringify({ access, refresh: randomUUID() })) };
-  const step = new Step(request, answer, storage({ sealed, seen: '1' }));
-  const states = [{ seen: '1' }, { sealed, seen: '2' }, { sealed, access }, { sealed: base64(access) }];
-  assert.deepEqual(states.map((it) => step.isShownBy(storage(it), 4_000, true)), [false, false, false, true]);
-});
-
-test('a time in an answer is no new token', async () => {
-  for (const due of [1_800_000_000, '2027-01-01T00:00:00Z']) {
-    const { site, use, stored } = await loggedIn();
-    site.members = { refresh: null, next_refresh: due, access: 'second' };
-    await use(refresh, { script: (page) => ({ store: ({ access }) => page.set({ access }) }) });
-    assert.match(await stored(), /second/);
-  }
-});
-
-test('a page is restored if the joined answers lack the newest token', async () => {
-  const { site, use } = await loggedIn();
-  await use(async (idle) => {
-    await use(refresh);
-    site.members = { refresh: null };
-    await use(refresh);
-    await idle.refresh();
-    assert.deepEqual(idle.events, ['restore']);
-  });
-});
-
-test('joined answers keep large numbers', () => {
-  const bodies = ['{"refresh":"r \\" 1"}', '{"id":12345678901234567891}'];
-  const stored = bodies.map((body, index) => ({ url: SITE, generation: index + 1, body: base64(body) }));
-  assert.equal(textOf(bridge(stored, SITE, { from: 0, to: 2 })), '{"id":12345678901234567891,"refresh":"r \\" 1"}');
-});
-
 test('a false `check` names its page without secrets, its time, and what to try', async () => {
   const { use } = await loggedIn();
   await assert.rejects(use(assert.fail, { check: scripted, script: () => ({ isLoggedIn: () => false }) }),
@@ -124,11 +51,21 @@ test('a false `check` after a 429 of the site reports nothing', async () => {
   site.status = 429;
   const script = (page) => ({ isLoggedIn: () => page.refresh().then(() => false) });
   await assert.rejects(use(assert.fail, { check: scripted, script }), { code: 'site_failed' });
-  await use((page) => Object.assign(page, script(page)).set({ refresh: '' }), { check: scripted });
+  await use((page) => Object.assign(page, script(page)).set({ cart: 'tea' }), { check: scripted });
   assert.equal(await health(), 'ok');
 });
 
-const twoSites = { cookies: [], origins: [SITE, 'mail.example'].flatMap((it) => storage({ refresh: it }, it).origins) };
+test('one failure of the site during `check` causes no login', async () => {
+  const { site, use } = await loggedIn();
+  const statuses = [503, 200];
+  const script = (page) => ({ isLoggedIn: async () =>
+    ((site.status = statuses.shift() ?? 200), (await page.refresh()).status === 200) });
+  await use(() => undefined, { check: scripted, login: scripted, script });
+  assert.equal(site.logins, 0);
+});
+
+const twoSites = (token) =>
+  ({ cookies: [], origins: [SITE, 'mail.example'].flatMap((it) => storage({ refresh: it + token }, it).origins) });
 const both = { sites: [SITE, 'mail.example'], login: scripted };
 
 test('a login leaves another of the `sites` that it has not touched', async () => {
@@ -139,12 +76,6 @@ test('a login leaves another of the `sites` that it has not touched', async () =
   assert.match(await stored(), /mail.example/);
 });
 
-test('a login that does not mend the failed site fails the work', async () => {
-  const { site, use } = await loggedIn(twoSites);
-  site.status = 401;
-  await assert.rejects(use((page) => page.refresh('mail.example'), both), /not logged in to mail.example/);
-});
-
 test('the wait for a login ends with the work', { timeout: 20_000 }, async () => {
   const { site, use, health } = await loggedIn();
   site.status = 401;
@@ -152,7 +83,7 @@ test('the wait for a login ends with the work', { timeout: 20_000 }, async () =>
     void page.refresh();
     await until('the agent waits', async () => (await health()) === 'needs_login');
     await use(assert.fail).catch(fail);
-  }, { waitForLogin: 30 }), /mine/);
+  }, { refresh: '**/refresh', waitForLogin: 30 }), /mine/);
 });
 
 test('an exclusive agent saves a rotation although `check` throws', async () => {
@@ -195,155 +126,20 @@ test('a renewal that fails in an outage is retried before the next one is due', 
   assert.ok(times[1] - times[0] < 1900, `${times}`);
 });
 
-test('a page refreshes inside a `lock` of the work, which ends after the refresh', async () => {
-  const { name, site, use, stored } = await loggedIn();
-  await use(async (page) => {
-    await psp.lock(name, () => page.refresh());
-    assert.deepEqual(page.events, ['answer']);
-    site.members = { refresh: 'third' };
-    await psp.lock(name, () => new Promise((answered) => {
-      page.store = (tokens) => answered(page.set(tokens));
-      void page.refresh();
-    }));
-    assert.match(await stored(), /third/);
-  }, { lock: { waitSeconds: 1 } });
-});
-
-test('a warning that throws does not prevent the save', async () => {
-  const { use, stored } = await loggedIn();
-  await assert.rejects(use((page) => page.set({ refresh: 'second' }), { by: client(assert.fail) }), /no pattern/);
-  assert.match(await stored(), /second/);
-});
-
 test('`refresh` saves a cookie that only lasts longer', async () => {
   const now = Math.round(Date.now() / 1000);
-  const cookie = { name: 'sid', value: FIRST, domain: SITE, path: '/', httpOnly: true };
-  const jar = (seconds) => ({ cookies: [{ ...cookie, expires: now + seconds }], origins: [] });
-  const { name, health } = await loggedIn(jar(600));
-  await psp.refresh(name, () => jar(6_000));
+  const sid = { name: 'sid', value: FIRST, domain: SITE, path: '/', httpOnly: true };
+  const lasting = (seconds) => ({ cookies: [{ ...sid, expires: now + seconds }], origins: [] });
+  const { name, health } = await loggedIn(() => lasting(600));
+  await psp.refresh(name, () => lasting(6_000));
   assert.equal((await psp.load(name)).cookies[0].expires, now + 6_000);
   assert.notEqual(await health(), 'needs_login');
 });
 
 test('`refresh` refuses a state that has lost its refresh token', async () => {
-  const { name, stored } = await loggedIn();
+  const { name, first, stored } = await loggedIn();
   await assert.rejects(psp.refresh(name, () => storage({ error: 'invalid_grant' })), /no refresh token/);
-  assert.ok((await stored()).includes(FIRST));
-});
-
-const withCookie = (value) =>
-  ({ cookies: [{ name: 'sid', value, domain: SITE, path: '/', expires: -1, httpOnly: true }], origins: [] });
-
-/** A refresh behind a redirect, as Playwright shows it. */
-const redirected = (sent, issued, { postData = '', body = async () => Buffer.from('') } = {}) => unshared({
-  url: () => `https://ada:secret@${SITE}/refresh`,
-  method: () => 'POST',
-  postData: () => postData,
-  headers: () => ({}),
-  allHeaders: async () => ({ cookie: `sid=${sent}` }),
-  frame: () => undefined,
-  isNavigationRequest: () => false,
-  redirectedFrom: () => ({ url: () => `https://${SITE}/moved;jsessionid=secret` }),
-  response: async () =>
-    ({ status: () => 200, body, headersArray: async () => [{ name: 'Set-Cookie', value: `sid=${issued}` }] }),
-});
-
-test('an unshared refresh that is noticed before the last one is saved is saved, too', async () => {
-  for (const postData of ['', `csrf=${FIRST}`]) {
-    const { use, stored } = await loggedIn(withCookie('first'));
-    await use(async (page) => {
-      page.state = withCookie('second');
-      const [first, second] = [['first', 'second'], ['second', 'third']]
-        .map((tokens) => page.agent.contain(redirected(...tokens, { postData })));
-      await first;
-      page.state = withCookie('third');
-      await second;
-      assert.match(await stored(), /third/);
-    });
-  }
-});
-
-test('an unshared refresh in cookies needs no body', async () => {
-  const { use, stored } = await loggedIn(withCookie('first'));
-  await use((page) => {
-    page.state = withCookie('second');
-    return page.agent.contain(redirected('first', 'second', { body: fail }));
-  });
-  assert.match(await stored(), /second/);
-  assert.equal(await redirected('first', 'first', { body: fail }).outcome(), 'unknown');
-  assert.equal(await redirected('first', 'second', { body: fail, postData: `rt=${FIRST}` }).outcome(), 'unknown');
-});
-
-test('the warning of an unshared refresh has no secret of a URL', async () => {
-  const [{ use }, warnings] = [await loggedIn(withCookie('first')), []];
-  await use((page) => page.agent.contain(redirected('first', 'first')), { by: client((it) => warnings.push(it)) });
-  assert.match(warnings.join(), /to https:\/\/shop.example\/refresh was not shared.*example\/moved redirects/);
-});
-
-test('after `check` has thrown, only a site that has lost its login is left out', async () => {
-  const state = (shop, mail) =>
-    ({ cookies: [], origins: [...storage(shop).origins, ...storage(mail, 'mail.example').origins] });
-  for (const credential of ['sid', 'unnamed']) {
-    const { use, stored, health } = await loggedIn(state({ [credential]: FIRST }, { sid: 'first', draft: FIRST }));
-    const warnings = [];
-    const options = { ...both, exclusive: true, check: scripted, by: client((it) => warnings.push(it)) };
-    const work = (page) => Object.assign(page, { isLoggedIn: fail, state: state({ seen: '1' }, { sid: 'second' }) });
-    await assert.rejects(use(work, options), /mine/);
-    assert.match(await stored(), /second/);
-    assert.ok((await stored()).includes(FIRST));
-    assert.match(warnings.join(), /shop.example lost its credentials/);
-    assert.equal(await health(), 'needs_login');
-  }
-});
-
-for (const exclusive of [false, true]) {
-  test(`a fixture's page refreshes inside a test's \`lock\`, with exclusive: ${exclusive}`, async () => {
-    const { name, use } = await loggedIn();
-    const lock = { waitSeconds: 0 };
-    // A test runs outside the asynchronous context of its fixture.
-    const body = AsyncResource.bind((page) => psp.lock(name, lock, () => page.refresh().then(() => page.events)));
-    const browser = new Lent(browserOf('chromium'));
-    assert.deepEqual(await use(body, { by: client(), browser, exclusive, lock }), ['answer']);
-  });
-}
-
-test('a save inside `lock` does not hide a refresh that has got no answer', async () => {
-  const { name, site, use, health } = await loggedIn();
-  await assert.rejects(use((page) => psp.lock(name, async () => {
-    await page.refresh();
-    await psp.save(name, page.state);
-    site.answer = () => 'unknown';
-    await page.refresh();
-    page.set({ cart: 'tea' });
-    const save = (options) => psp.save(name, page.state, options).catch(({ code }) => code);
-    site.codes = [await save(), await save({ sites: [`www.${SITE}`] }), await psp.lock(name, () => save())];
-    site.other = await psp.save(name, twoSites, { sites: ['mail.example'] });
-  })), /may be spent/);
-  assert.deepEqual(site.codes, Array(3).fill('refresh_interrupted'));
-  assert.deepEqual([site.other.kept, await health()], [[], 'needs_login']);
-});
-
-test('an exclusive agent cannot save over its own failed refresh', async () => {
-  const { name, site, use, health } = await loggedIn();
-  site.answer = () => 'unknown';
-  await assert.rejects(use(async (page) => {
-    await page.refresh();
-    page.set({ cart: 'tea' });
-    site.code = await psp.save(name, page.state).catch(({ code }) => code);
-  }, { exclusive: true }), /may be spent/);
-  assert.deepEqual([site.code, await health()], ['refresh_interrupted', 'needs_login']);
-});
-
-test('an exclusive agent without `login` that dies leaves no spent token, also after its own save', async () => {
-  for (const saves of [false, true]) {
-    const { name, use, http } = await loggedIn();
-    await assert.rejects(use(async (page) => {
-      page.set({ refresh: 'second' });
-      if (saves) await psp.save(name, page.state);
-      await http('/lock?force=true', 'DELETE');
-    }, { exclusive: true }), { code: 'lock_lost' });
-    await assert.rejects(use(() => undefined, { exclusive: true }), /may be spent/);
-  }
+  assert.ok((await stored()).includes(first));
 });
 
 test('an exclusive agent saves a rotation that follows its own save', async () => {
@@ -356,79 +152,6 @@ test('an exclusive agent saves a rotation that follows its own save', async () =
   assert.match(await stored(), /third/);
 });
 
-test('an exclusive agent keeps its note if a rotation cannot be saved', async () => {
-  const { name, use } = await loggedIn();
-  await use(async (page) => {
-    page.set({ refresh: 'second' });
-    const saving = psp.save(name, page.state);
-    page.set({ refresh: 'third' });
-    await saving;
-  }, { exclusive: true });
-  await assert.rejects(use(() => undefined, { exclusive: true }), /may be spent/);
-});
-
-test('an exclusive agent follows its own save while it serves a request', async () => {
-  const { name, use, stored } = await loggedIn();
-  await use(async (page) => {
-    const pass = () => until('the save has arrived', async () => (await stored()).includes('second'))
-      .then(() => psp.load(name));
-    page.set({ refresh: 'second' });
-    const preflight = page.agent.handle({ url: `https://${SITE}`, method: 'OPTIONS', headers: {}, body: '', pass });
-    await Promise.all([preflight, psp.save(name, page.state)]);
-    page.set({ refresh: 'third' });
-  }, { exclusive: true });
-  assert.match(await stored(), /third/);
-});
-
-test('the `login` of an exclusive agent may save in the middle of the work', { timeout: 20_000 }, async () => {
-  const { name, site, use } = await loggedIn();
-  site.status = 401;
-  const script = (page) => ({
-    logIn: () => psp.save(name, twoSites, { sites: ['mail.example'] })
-      .then(() => ScriptedDriver.prototype.logIn.call(page)),
-  });
-  await use(refresh, { exclusive: true, login: scripted, script });
-  assert.equal(site.logins, 1);
-});
-
-test('an exclusive agent has a note also after its own rollback', async () => {
-  const { name, use, http } = await loggedIn();
-  await psp.save(name, storage({ refresh: 'second' }));
-  await use(async () => {
-    await psp.rollback(name, '1.1', { force: true });
-    assert.equal((await (await http('/sites')).json()).sites[SITE].refreshState, 'refreshing');
-  }, { exclusive: true });
-});
-
-test('`refresh` inside exclusive work gets the token of the context, which gets the new one', async () => {
-  const { name, use, http, stored, health } = await loggedIn();
-  const seen = [];
-  const renew = (state) => {
-    seen.push(state.origins[0].localStorage[0].value);
-    return storage({ refresh: `renewed ${seen.length}` });
-  };
-  await use(async (page) => {
-    await psp.refresh(name, renew);
-    page.set({ refresh: 'rotated' });
-    await psp.lock(name, () => psp.refresh(name, renew));
-    assert.deepEqual([seen, page.entries], [[FIRST, 'rotated'], { refresh: 'renewed 2' }]);
-    assert.equal((await (await http('/sites')).json()).sites[SITE].refreshState, 'refreshing');
-    page.set({ refresh: 'last' });
-  }, { exclusive: true });
-  assert.match(await stored(), /last/);
-  assert.notEqual(await health(), 'needs_login');
-});
-
-test('a `refresh` that fails inside exclusive work leaves its note', { timeout: 20_000 }, async () => {
-  const { name, use, health } = await loggedIn();
-  await use(async () => {
-    const renew = () => assert.rejects(psp.refresh(name, assert.fail), /may be spent/).then(fail);
-    await assert.rejects(psp.refresh(name, renew), /mine/);
-    await assert.rejects(psp.refresh(name, assert.fail), /may be spent/);
-  }, { exclusive: true });
-  assert.equal(await health(), 'needs_login');
-});
-
 test('an exclusive agent whose `check` is false keeps a token that has not changed', async () => {
   const { use } = await loggedIn();
   const options = { exclusive: true, check: scripted };
@@ -437,55 +160,170 @@ test('an exclusive agent whose `check` is false keeps a token that has not chang
   await use(() => undefined, options);
 });
 
-test('a hidden token is not sent twice under a plain name, or after its answer is dropped', async () => {
-  for (const [field, later] of [['token', 0], ['refresh', 10]]) {
-    const { site, use } = await loggedIn(storage({ sealed: base64(FIRST) }));
-    const script = () => ({ field, token: () => FIRST });
-    await use(refresh, { script });
-    for (let count = 0; count < later; count++) await use(refresh);
-    await use(refresh, { script, login: scripted });
-    assert.deepEqual([site.seen.lastIndexOf(FIRST), site.logins], [0, later ? 1 : 0]);
+test('the errors after a deletion name the way back', async () => {
+  const { name, use, http } = await loggedIn();
+  const { id } = await (await http('/sites')).json();
+  await psp.delete(name);
+  await assert.rejects(use(assert.fail, { check: scripted }), /no login is stored.*`undelete`.*`last-good`.*`login`/);
+  await psp.save(name, storage({ refresh: FIRST }));
+  await assert.rejects(psp.undelete(name), { code: 'name_taken', message: /run these commands in order\.$/ });
+  await assert.rejects(psp.undelete(id), new RegExp(`takes a name.*pspd session undelete ${id}`));
+});
+
+test("a misspelt name is an error with similar ones, and a visitor's cookie gets a warning", async () => {
+  const [{ name, use }, warnings] = [await loggedIn(), []];
+  const by = client((warning) => warnings.push(warning));
+  await psp.delete(name);
+  await psp.save(`${name}s`, storage({ refresh: FIRST }));
+  const similar = new RegExp(`Similar names: ${name}s`);
+  await assert.rejects(use(assert.fail, { check: scripted }), similar);
+  const cookies = [{ name: 'visitor', value: randomUUID(), domain: SITE, path: '/', expires: -1 }];
+  await assert.rejects(use(() => undefined), { name: 'NotLoggedInError', message: /`create`.*Similar names/ });
+  await assert.rejects(use(assert.fail, { create: true, check: scripted }), { code: 'invalid_argument' });
+  await use((page) => (page.state = { cookies, origins: [] }), { by, create: true });
+  assert.deepEqual(warnings, []);
+  await use(() => undefined, { by });
+  assert.match(warnings.join(), /may begin logged out/);
+  await assert.rejects(psp.use(name, { launch() {} }, assert.fail), /chromium\.launch/);
+});
+
+test('a login that does not fix the failed site fails the work', async () => {
+  const { site, use } = await loggedIn(twoSites);
+  site.status = 401;
+  const atMail = (page) => page.fetch('https://mail.example/refresh', {
+    body: `refresh_token=${page.state.origins.find(({ origin }) => origin.includes('mail')).localStorage[0].value}`,
+  });
+  await assert.rejects(use(atMail, both), /not logged in to mail.example/);
+});
+
+test('the agents that wait for a login get its failure, and make no attempt of their own', async () => {
+  for (const stateOf of [null, undefined]) {
+    const { site, use } = await loggedIn(stateOf);
+    const signIn = () => sleep(1_000).then(() => Promise.reject(new TypeError('fill("hunter2") has failed')));
+    const options = { login: scripted, check: scripted, script: () => ({ signIn, isLoggedIn: () => false }) };
+    const errors = await Promise.all([1, 2, 3, 4, 5, 6].map(() => use(assert.fail, options).catch(String)));
+    assert.equal(site.logins, 1);
+    assert.equal(errors.filter((it) => /another agent has just failed.*threw TypeError/.test(it)).length, 5);
+    assert.equal(errors.filter((it) => it.includes('hunter2')).length, 1);
+    await use(() => undefined, { ...options, script: () => ({ isLoggedIn: () => site.logins > 1 }) });
   }
 });
 
-test('a plain `token` that stays in the storage is sent for each refresh', async () => {
-  const { site, use } = await loggedIn();
-  const script = (page) => ({ field: 'token', store: ({ token }) => page.set({ access: token }) });
-  for (let count = 0; count < 2; count++) {
-    site.members = { refresh: undefined, token: randomUUID() };
-    await use(refresh, { script });
+test('a login keeps the hosts of its site that it never visited', async () => {
+  const [production, staging] = ['app', 'staging'].map((name) => `${name}.${SITE}`);
+  const { use, stored, warnings } = await loggedIn(() => ({
+    ...storage({ refresh: 'of-production' }, production),
+    cookies: [cookie('sid', 'in-production', { domain: production }), cookie('old', 'outdated', { domain: staging })],
+  }));
+  let isLoggedIn = false;
+  const script = () => ({
+    isLoggedIn: () => isLoggedIn,
+    signIn: () => ((isLoggedIn = true), jar(cookie('sid', 'in-staging', { domain: staging }))),
+    found: { visited: [staging], requested: [`https://${staging}/login`] },
+  });
+  await use(() => undefined, { login: scripted, check: scripted, script });
+  assert.match(await stored(), /^(?=.*of-production)(?=.*in-production)(?=.*in-staging)(?!.*outdated)/);
+  assert.deepEqual(warnings, []);
+});
+
+test('a login that is bound to a key, or whose token stays in a frame, is named as not portable', async () => {
+  const { name, use, warnings } = await loggedIn(null);
+  const found = (it) => ({ login: scripted, check: scripted, script: () => ({ found: it }) });
+  await assert.rejects(use(assert.fail, found({ usesProofs: true })), { code: 'not_portable' });
+  await assert.rejects(psp.load(name), { code: 'session_not_found' });
+  await use(() => undefined, found({ framed: storage({ token: FIRST }, 'id.example').origins }));
+  assert.match(warnings.join(), /frame of https:..id.example .* not portable/);
+});
+
+test('an agent that waits for a person, or is idle, sends no request until the login changes', async (t) => {
+  const open = t.mock.method(Transport.prototype, 'open');
+  const expectSilence = async () => {
+    await until('a watch has begun', () =>
+      open.mock.calls.some(({ arguments: [, it] }) => /events/.test(it.route ?? it.api)));
+    await sleep(1_500);
+    const count = open.mock.callCount();
+    await sleep(2_500);
+    assert.equal(open.mock.callCount(), count);
+  };
+  for (const stateOf of [null, undefined]) {
+    const { name, use } = await loggedIn(stateOf);
+    if (stateOf !== null) await psp.report(name, { site: SITE, status: 'needs_login' });
+    open.mock.resetCalls();
+    const waiting = use((page) =>
+      (stateOf === null ? expectSilence() : sleep(0)).then(page.token), { waitForLogin: 60 });
+    await expectSilence();
+    await psp.save(name, storage({ refresh: FIRST }));
+    assert.equal(await waiting, FIRST);
   }
-  assert.deepEqual(site.seen, [FIRST, FIRST]);
 });
 
-test('a hidden token that cannot be recognized warns', async () => {
-  const [{ use }, warnings] = [await loggedIn(storage({ sealed: base64(FIRST) })), []];
-  const script = (page) => ({ field: 'ticket', token: () => FIRST, store: () => page.set({ log: randomUUID() }) });
-  await use(refresh, { script, by: client((it) => warnings.push(it)) });
-  assert.match(warnings.join(), /encrypt.*`exclusive`/);
+for (const exclusive of [false, true]) {
+  test(`a page refreshes inside a \`lock\` of the work or of a test, with exclusive: ${exclusive}`, async () => {
+    const { name, site, use, stored } = await loggedIn();
+    const lock = { waitSeconds: 0 };
+    const body = async (page) => {
+      assert.equal((await psp.lock(name, lock, () => page.refresh())).status, 200);
+      assert.ok(site.works(await stored()));
+    };
+    await use(body, { exclusive, lock });
+    // A test runs outside the asynchronous context of its fixture.
+    await use(AsyncResource.bind(body), { by: client(), isLent: true, exclusive, lock });
+  });
+}
+
+test('a warning that throws does not prevent the save', async () => {
+  const { use, stored } = await loggedIn();
+  const logOut = (page) => page.set({ refresh: undefined, visitor: 'yes' });
+  await assert.rejects(use(logOut, { by: client(assert.fail) }), /A logout/);
+  assert.match(await stored(), /visitor/);
 });
 
-test('only Chromium shares a refresh, whether its pattern is given, stored or late', async () => {
-  const { site, use } = await loggedIn();
-  const [browser, refusal] = [browserOf('firefox'), /firefox.*Chromium.*`exclusive`/];
-  const script = () => ({ open: assert.fail });
-  await assert.rejects(use(assert.fail, { browser, script }), refusal);
-  await assert.rejects(use(async (page) => {
-    await use(() => {});
-    await page.agent.learn('POST', [SITE]);
-    await page.refresh();
-  }, { browser, refresh: undefined }), refusal);
-  await assert.rejects(use(assert.fail, { browser, script, refresh: undefined }), refusal);
-  await use(refresh, { browser, exclusive: true });
-  assert.deepEqual(site.seen, [FIRST]);
+test('`refresh` inside work gets the token of the context, which gets the new one', async () => {
+  for (const exclusive of [false, true]) {
+    const { name, site, use, stored } = await loggedIn();
+    const renew = (state) => storage({ refresh: site.rotate(JSON.stringify(state)) });
+    await use(async (page) => {
+      await page.refresh();
+      await psp.lock(name, () => psp.refresh(name, renew));
+      // Shared work is restored only when it needs the token.
+      if (!exclusive) await page.refresh();
+      assert.deepEqual([(await page.refresh()).status, page.events], [200, ['restore']]);
+    }, { exclusive });
+    assert.deepEqual([site.rotations, site.reuses, site.works(await stored())], [3, 0, true]);
+  }
 });
 
-test('`refresh` in exclusive work is refused if a passed redirect has lost its answer', async () => {
-  const { name, use, health } = await loggedIn();
-  const content = { url: `https://${SITE}/refresh`, method: 'POST', headers: {}, body: `refresh=${FIRST}` };
-  await assert.rejects(use(async (page) => {
-    await page.agent.contain({ content, pageHost: SITE, outcome: async () => 'unknown' });
-    await psp.refresh(name, (state) => state);
-  }, { exclusive: true }), { code: 'refresh_interrupted' });
-  assert.equal(await health(), 'needs_login');
+test('a `refresh` whose callback cannot connect changes nothing, and another failure gets one more try', async () => {
+  const { name, site, health, stored } = await loggedIn();
+  const renew = (state) => storage({ refresh: site.rotate(JSON.stringify(state)) });
+  const unreachable = () => Promise.reject(new TypeError('fetch failed', { cause: { code: 'ECONNREFUSED' } }));
+  for (let count = 0; count < 2; count++) await assert.rejects(psp.refresh(name, unreachable), /fetch failed/);
+  assert.notEqual(await health(), 'needs_login');
+  await assert.rejects(psp.refresh(name, fail), /mine/);
+  await assert.rejects(psp.refresh(name, fail), { code: 'needs_login', message: /failed again/ });
+  await psp.refresh(name, renew);
+  assert.deepEqual([await health() === 'needs_login', site.works(await stored())], [false, true]);
+  await assert.rejects(psp.refresh(name, fail), /mine/);
+  await psp.refresh(name, fail, { login: () => storage({ refresh: FIRST }) });
+  assert.ok((await stored()).includes(FIRST));
+});
+
+test('the `login` of an exclusive agent may save in the middle of the work', { timeout: 20_000 }, async () => {
+  const { name, site, use } = await loggedIn();
+  site.status = 401;
+  const login = () => psp.save(name, twoSites(FIRST), { sites: ['mail.example'] });
+  const script = (page) => ({ signIn: () => login().then(() => storage({ refresh: page.site.issue() })) });
+  await use(refresh, { exclusive: true, login: scripted, script });
+  assert.equal(site.logins, 1);
+});
+
+test('outside Chromium, a pattern needs `exclusive`, and a refresh token warns', async () => {
+  const { site, use, stored, warnings } = await loggedIn();
+  const [type, refusal] = ['firefox', /firefox.*Chromium.*`exclusive`/];
+  await use(() => undefined, { type });
+  assert.match(warnings.join(), /not shared in firefox/);
+  await assert.rejects(use(assert.fail, { type, refresh: '**/refresh' }), refusal);
+  await use(refresh, { type, refresh: '**/refresh', exclusive: true });
+  await assert.rejects(use(assert.fail, { type }), refusal);
+  assert.ok(site.works(await stored()));
 });

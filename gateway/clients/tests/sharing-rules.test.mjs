@@ -2,31 +2,74 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { test } from 'node:test';
 import { PSP, PSPError } from '../js/dist/index.js';
-import { bridge, headersFor, textOf } from '../js/dist/sharing/answers.js';
 import { SessionApi } from '../js/dist/sharing/api.js';
-import { logIn, passes } from '../js/dist/sharing/playwright/callbacks.js';
+import { credentialsOf, hasRefreshToken, stateFields } from '../js/dist/sharing/credentials.js';
 import { matches } from '../js/dist/sharing/patterns.js';
-import { divergence } from '../js/dist/sharing/replayed.js';
-import {
-  Step, TokenHistory, hasExpired, losesLogin, losesSecret, rotates, spendsNothing,
-} from '../js/dist/sharing/tokens.js';
+import { logIn, passes } from '../js/dist/sharing/playwright/callbacks.js';
+import { purposeOf, withValue } from '../js/dist/sharing/protocol/requests.js';
+import { cookie, jar, storage } from './sharing/scripted.mjs';
 
 const url = 'https://shop.example/api/refresh';
-const request = (body, cookie = '') => ({ url, method: 'POST', headers: { cookie }, body });
-const answer = (json, headers = {}) => ({
-  url,
-  status: 200,
-  headers: Object.entries(headers).map(([name, value]) => ({ name, value })),
-  body: Buffer.from(JSON.stringify(json)).toString('base64'),
-});
-const storage = (entries) => ({
-  cookies: [],
-  origins: [{ origin: url, localStorage: Object.entries(entries).map(([name, value]) => ({ name, value })) }],
-});
 const browser = { newContext: assert.fail };
+const request = (path, body = '') =>
+  ({ url: new URL(path, url).href, method: body ? 'POST' : 'GET', headers: {}, body });
+
+test('the package and the server agree on what a credential is', () => {
+  const vectors = JSON.parse(readFileSync(new URL('sharing/credentials.json', import.meta.url), 'utf8'));
+  for (const [kind, list] of Object.entries(vectors)) {
+    for (const { name, value, httpOnly, isCredential, isRefreshToken } of list) {
+      const state = kind === 'cookies' ? jar(cookie(name, value, { httpOnly })) : storage({ [name]: value });
+      assert.deepEqual([credentialsOf(state).length > 0, hasRefreshToken(state)], [isCredential, isRefreshToken], name);
+    }
+  }
+});
+
+test('a refresh token is found in Base64, under a telling key, and in both encodings of a database', () => {
+  const records = [{ key: 'refreshToken', value: 'second' }, { valueEncoded: { o: [{ k: 'refresh', v: 'third' }] } },
+    { valueEncoded: ['o', 'refresh', 'fourth'] }];
+  const state = storage({ auth: `base64-${btoa('{"refresh_token": "first"}')}`,
+    'ada-refreshtoken-app': '{"secret": "fifth"}' });
+  state.origins[0].indexedDB = [{ name: 'app', stores: [{ name: 'all', records }] }];
+  const found = stateFields(state).filter(({ name, value }) => /refresh/i.test(name) && !/refresh/i.test(value));
+  assert.deepEqual(found.map(({ value }) => value), ['first', 'fifth', 'second', 'third', 'fourth']);
+});
+
+test('a request says whether it signs in, may refresh, or only refreshes', () => {
+  const graphql = (query) => JSON.stringify({ query });
+  const cases = {
+    changesUser: [['/session', 'user[password]=x'], ['/token', 'grant_type=authorization_code&code=1'], ['/sign-out'],
+      ['/back?code=01234567&state=01234567'], ['/?_switch_user=bob'], ['/auth/callback/email?token=01234567'],
+      ['/?_task=logout'], ['/login', 'email=a'], ['/graphql', graphql('mutation { logout { ok } }')]],
+    onlyRefreshes: [['/login/oauth', 'grant_type=refresh_token&refresh_token=1'],
+      ['/api/token/refresh/', '{"refresh": "1"}'],
+      ['/api/refresh']],
+    mayRefresh: [['/graphql', graphql('mutation { refreshToken { token } }')], ['/plans/renew', 'plan=pro'],
+      ['/feed/refresh', 'page=2']],
+    none: [['/login'], ['/address', 'state=CA&code=94103'], ['/users', 'password=a&password_confirmation=a'],
+      ['/account/login-history'], ['/catalog-outlet'], ['/api/tokens', 'name=ci'], ['/search?query=refresh'],
+      ['/graphql', graphql('{ feed { refreshedAt } }')]],
+  };
+  for (const [expected, requests] of Object.entries(cases)) {
+    for (const [path, body] of requests) {
+      const purpose = purposeOf(request(path, body), []);
+      assert.equal(Object.keys(cases).find((name) => purpose[name]) ?? 'none', expected, path);
+    }
+  }
+});
+
+test('a successor is written as its field needs it, and only there', () => {
+  const swapped = (path, body) => {
+    const sent = request(path, body);
+    return withValue(sent, purposeOf(sent, []).fields.find(({ name }) => name === 'rt'), 'a+b/c=');
+  };
+  assert.equal(swapped('/', 'was=old&rt=old').body, 'was=old&rt=a%2Bb%2Fc%3D');
+  assert.equal(swapped('/', '{"rt": "old"}').body, '{"rt": "a+b/c="}');
+  assert.equal(swapped('/?rt=old').url, 'https://shop.example/?rt=a%2Bb%2Fc%3D');
+});
 
 test('a server without sharing gets no save, and wrong options reach no server', async (t) => {
   const methods = [];
@@ -50,72 +93,14 @@ test('a server without sharing gets no save, and wrong options reach no server',
   assert.deepEqual(methods, ['GET', 'GET', 'GET', 'GET', 'POST']);
 });
 
-test('a pattern matches with or without the query, and other grants pass', () => {
+test('a pattern matches with or without the query', () => {
   for (const pattern of ['**/api/refresh', 'https://*.example/**/api/{token,refresh}', '**/refresh?t=*']) {
     assert.ok(matches(pattern, `${url}?t=1`), pattern);
   }
   for (const pattern of ['*/refresh', '**/api', '**/api.refresh', '**/{']) assert.ok(!matches(pattern, url), pattern);
-  assert.ok(spendsNothing(request('grant_type=authorization_code&code=1')));
-  assert.ok(!spendsNothing(request('grant_type=refresh_token')));
-});
-
-test('several answers become one, if they cover the gap', () => {
-  const stored = [
-    { generation: 2, ...answer({ access: 'a2', refresh: 'r2' }, { 'Set-Cookie': 'a=2' }) },
-    { generation: 3, ...answer({ access: 'a3' }, { 'Set-Cookie': 'b=3', 'Content-Encoding': 'gzip' }) },
-  ];
-  const joined = bridge(stored, `${url}?t=1`, { from: 1, to: 3 });
-  assert.deepEqual(JSON.parse(textOf(joined)), { access: 'a3', refresh: 'r2' });
-  const headers = { 'set-cookie': 'a=2\nb=3', 'access-control-allow-origin': 'https://shop.example' };
-  assert.deepEqual(headersFor(joined, undefined), headers);
-  assert.equal(bridge(stored, url, { from: 0, to: 3 }), undefined);
-  assert.equal(bridge(stored, `${url}/other`, { from: 1, to: 3 }), undefined);
-});
-
-test('a state shows an answer only with the new token', () => {
-  for (const [sent, got] of [['refresh_token', 'refreshToken'], ['token', 'token'], ['token', 'refresh']]) {
-    const step = new Step(request(`${sent}=r1`), answer({ [got]: 'r2', access: 'a2' }), storage({ r: 'r1' }));
-    const states = [{ r: 'r1' }, { r: 'r1', a: 'a2' }, { theme: 'dark' }, {}, { r: '{"t": "r2"}' }];
-    const shown = states.map((entries) => step.isShownBy(storage(entries), 60_000, true));
-    assert.deepEqual(shown, [false, false, false, false, true]);
-  }
-});
-
-test('storage that cannot be read shows an answer if it has changed, and its page has had time', () => {
-  const step = new Step(request('refresh_token=r1'), answer({ refresh_token: 'r2' }), storage({ sealed: 'x' }));
-  const cases = [['x', 4_000, true], ['yz', 10, true], ['yz', 4_000, false], ['yz', 4_000, true]];
-  const shown = cases.map(([sealed, ...page]) => step.isShownBy(storage({ sealed }), ...page));
-  assert.deepEqual(shown, [false, false, false, true]);
-});
-
-test('the token in a request counts more than the generation of its page', () => {
-  const history = new TokenHistory();
-  const rotated = answer({ refresh: 'r2' }, { 'set-cookie': 'sid=s2' });
-  history.record(new Step(request('refresh=r1', 'sid=s1'), rotated, storage({})), { from: 1, to: 2 });
-  assert.equal(history.generationOf(request('refresh=r1', 'sid=s2'), 2), 1);
-  assert.equal(history.generationOf(request('refresh=r2', 'sid=s2'), 1), 2);
-});
-
-test('an answer expires with its JWT, its expires_in or its cookie', () => {
-  const date = new Date(0).toUTCString();
-  const access = `eyJhbGc.${Buffer.from('{"exp": 60}').toString('base64url')}.signature`;
-  const cookie = { date, 'set-cookie': 'access=a1; Max-Age=60' };
-  for (const it of [answer({ access }), answer({ expires_in: 60 }, { date }), answer({}, cookie)]) {
-    assert.deepEqual([hasExpired(it, 59_000), hasExpired(it, 60_000)], [false, true]);
-  }
-  assert.ok(!hasExpired(answer({}, { date, 'set-cookie': 'access=gone; Max-Age=0' }), 29_000));
-});
-
-test('an answer that names no end is good for 30 seconds', () => {
-  const it = answer({ access: 'a1' }, { date: new Date(0).toUTCString() });
-  assert.deepEqual([hasExpired(it, 29_000), hasExpired(it, 30_000)], [false, true]);
-});
-
-test('a logout is told from a rotation', () => {
-  const jar = (name, value) => ({ cookies: [{ name, value }], origins: [] });
-  const judge = (later) => [losesLogin, losesSecret, rotates].map((rule) => rule(jar('refresh', 'r1'), later));
-  assert.deepEqual(judge(jar('visitor', 'v1')), [true, true, false]);
-  assert.deepEqual(judge(jar('refresh', 'r2')), [false, false, true]);
+  assert.ok(!matches('**/api/refresh', 'https://shop.example/log?failed=/api/refresh'));
+  assert.ok(matches('**/rpc?to=*/refresh', 'https://shop.example/rpc?to=api/refresh'));
+  assert.ok(matches('https://Shop.example:443/Refresh', 'https://shop.example/Refresh'));
 });
 
 test('a save gives up its key when the slot has no room for it', async () => {
@@ -134,18 +119,11 @@ test('`check` is repeated after the page has come to rest, and its timeout on a 
   await assert.rejects(passes({ url: () => 'about:blank' }, late), /pass `url`/);
 });
 
-test('a page that never opens ends the login', async () => {
-  const context = { on() {}, pages: () => [], newPage: () => new Promise(() => {}) };
-  await assert.rejects(logIn(context, {}, { patterns: [], timeoutMs: 1 }), /Cannot open a page/);
+test('a check that returns a locator or a method is refused', async () => {
+  for (const result of [{ waitFor() {} }, () => true]) await assert.rejects(passes({}, () => result), /always true/);
 });
 
-test('close times of two agents are equal only in a place that is named like that of a token', () => {
-  const differs = (name) => {
-    const [before, ours, theirs] = ['1790000000', '1790000901', '1790000902'].map((value) =>
-      ({ cookies: [], origins: [{ origin: 'https://auth.example', localStorage: [{ name, value }] }] }));
-    const replayed = { baseline: before, prior: before, before, ours, theirs, ageMs: 0, outdated: new Set() };
-    return divergence(replayed).isOursAhead;
-  };
-  const own = ['due', 'exportedAt', 'authoredAt', 'friends'];
-  assert.deepEqual([...own, 'expires_at', 'accessExp', 'iat', 'lastRefresh', 'validUntil'].filter(differs), own);
+test('a page that never opens ends the login', async () => {
+  const context = { on() {}, pages: () => [], newPage: () => new Promise(() => {}) };
+  await assert.rejects(logIn(context, {}, { timeoutMs: 1 }), /Cannot open a page/);
 });

@@ -7,6 +7,7 @@ import { cp, mkdir, mkdtemp, rm, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { chromium } from 'playwright';
 import { until } from '../../../chaos-tests/browser/cluster.mjs';
 import { PSP } from '../js/dist/index.js';
@@ -41,6 +42,8 @@ after(async () => {
 /** A site and a free name. `expect` compares the site's counts, and that it has seen no token twice. */
 async function setUp(t, mode, host) {
   const site = await startRotatingSite(mode, host);
+  // No agent names the refresh, unless a test does.
+  delete site.options.refresh;
   t.after(site.stop);
   warnings.length = 0;
   const name = `shop-${names++}`;
@@ -86,17 +89,13 @@ for (const mode of MODES) {
   const when = mode === 'localStorage' ? {} : RARE;
   test(`agents, tabs and parallel requests share each rotation, with the token in ${mode}`, when, async (t) => {
     const { site, name, use, tab, plain, expect } = await loggedIn(t, mode);
-    // The second agent names no pattern.
     await tab((first) => use({}, async (context) => {
       const pages = [first, await open(context, site), await open(context, site)];
       for (const owner of [first, context]) await owner.route('**/*', (route) => route.continue());
       for (const callers of [pages, [first], [first], pages, [pages[1]], [pages[2]], pages]) {
-        const { rotations } = site.counts;
         site.expire();
         const results = await Promise.all(callers.map((page) => page.evaluate('Promise.all([api(), api()])')));
         assert.ok(results.flat().every(Boolean));
-        // A call that got its 401 before the answer may refresh again after it.
-        assert.ok(site.counts.rotations - rotations <= 1 + callers.length);
       }
     }));
     assert.ok(await plain.works(await psp.refresh(name, plain.renew)));
@@ -114,7 +113,7 @@ test('two browsers log in to two sites under one name at once', RARE, async (t) 
 });
 
 test('an agent that dies in its refresh costs one login, and the others go on', RARE, async (t) => {
-  const { site, name, tab, expect } = await loggedIn(t, 'localStorage');
+  const { site, name, tab } = await loggedIn(t, 'localStorage');
   const doomed = startAgents(cluster.env, { name, site, agents: ['browser'], ttlSeconds: 2 });
   t.after(() => doomed.kill().then(doomed.clean));
   await tab((first) => tab(async (second) => {
@@ -124,7 +123,8 @@ test('an agent that dies in its refresh costs one login, and the others go on', 
     site.release();
     assert.deepEqual(await Promise.all([call(first), call(second)]), [true, true]);
   }));
-  expect({ logins: 2 });
+  // The token gets one more try.
+  assert.deepEqual([site.counts.logins, site.counts.reuses > 0], [2, true]);
 });
 
 test('a state whose check is false is reported and not saved', async (t) => {
@@ -138,7 +138,7 @@ test('a state whose check is false is reported and not saved', async (t) => {
 
 test('exclusive agents take turns, and one that throws still saves', async (t) => {
   const { tab, expect, health } = await setUp(t, 'page');
-  const options = { exclusive: true, refresh: undefined };
+  const options = { exclusive: true };
   await assert.rejects(tab(() => Promise.reject(new Error('mine')), options), /mine/);
   await Promise.all([tab(call, options), tab(call, options)]);
   expect({ logins: 1, rotations: 3 });
@@ -150,18 +150,18 @@ test('a tab that closes, and work that throws, in the middle of a refresh cost n
   await assert.rejects(tab(async (page) => {
     await beginRefresh(page);
     await page.context().unrouteAll();
-    await page.close();
+    const closing = page.close();
     await page.context().close();
     site.release();
+    await closing;
     throw new Error('mine');
   }), /mine/);
-  await tab((page) => assert.rejects(page.request.post(`${site.url}/api/refresh`), /would spend the refresh token/));
   const { generation, savedGeneration } = (await sites()).sites['127.0.0.1'];
   assert.equal(savedGeneration, generation);
   expect({ logins: 1, rotations: 1 });
 });
 
-test('concurrent refreshes without a browser cost one, and a failed one costs one login', async (t) => {
+test('concurrent refreshes without a browser cost one, and one that the site has failed costs no login', async (t) => {
   const { site, name, plain: { renew, login }, expect } = await loggedIn(t, 'cookies');
   const five = () => Promise.all([1, 2, 3, 4, 5].map(() => client().refresh(name, renew, { login })));
   await five();
@@ -169,9 +169,8 @@ test('concurrent refreshes without a browser cost one, and a failed one costs on
   await psp.refresh(name, (state) => state);
   site.failOnce(500);
   await assert.rejects(psp.refresh(name, renew), /500/);
-  await assert.rejects(psp.refresh(name, assert.fail), { code: 'needs_login', message: /may be spent/ });
   await five();
-  expect({ logins: 2, rotations: 1 });
+  expect({ logins: 1, rotations: 2 });
 });
 
 test('a lock is renewed, admits only the writes inside it, and tells when it was lost', async (t) => {
@@ -226,7 +225,7 @@ test('a site that refreshes at each load passes login and check', RARE, async (t
 });
 
 for (const mode of MODES) {
-  test(`a browser that stored answers cannot help is restored, with the token in ${mode}`, RARE, async (t) => {
+  test(`an idle browser goes on after refreshes of all kinds, with the token in ${mode}`, RARE, async (t) => {
     const { site, name, tab, plain, expect } = await loggedIn(t, mode);
     await tab((idle) => tab(async (busy) => {
       const idleTab = await open(busy.context(), site);
@@ -241,15 +240,13 @@ for (const mode of MODES) {
     expect({ logins: 1 });
   });
 
-  test(`a page that reloads in its refresh gets the answer again, with the token in ${mode}`, RARE, async (t) => {
+  test(`a page that reloads in its refresh loses no token, with the token in ${mode}`, RARE, async (t) => {
     const { site, tab, beginRefresh, expect } = await loggedIn(t, mode);
     await tab(async (page) => {
       await beginRefresh(page);
-      await Promise.all([page.waitForRequest('**/api/refresh'), page.reload()]);
-      site.release();
+      await Promise.all([page.reload(), page.waitForRequest(`${site.url}/`).then(() => sleep(300)).then(site.release)]);
       assert.ok(await call(page));
     });
-    expect({ logins: 1, rotations: 1 });
     await tab(call);
     expect({ logins: 1 });
   });
@@ -258,43 +255,20 @@ for (const mode of MODES) {
 test('a revoked login fails the work with its reason, and an agent can wait for a person', RARE, async (t) => {
   const { site, name, tab, plain, health, expect } = await loggedIn(t, 'cookies');
   const revoked = (page) => (site.revoke(), call(page));
-  await assert.rejects(tab(revoked, { login: undefined }), { code: 'needs_login', message: /status 401/ });
+  await assert.rejects(tab(revoked, { login: undefined, refresh: '**/api/refresh' }),
+    { code: 'needs_login', message: /status 401/ });
   const person = async () => {
     await until('the login is reported', async () => (await health()) === 'needs_login');
     await psp.lock(name, async () => psp.save(name, await plain.login()));
   };
-  await Promise.all([tab(revoked, { login: undefined, waitForLogin: 60 }), person().then(person)]);
+  await Promise.all([tab(revoked, { login: undefined, refresh: '**/api/refresh', waitForLogin: 60 }), person()
+    .then(person)]);
   site.revoke();
   await tab(call, site.options);
   expect({ logins: 4 });
 });
 
-test('a page that logs out after a 429 is not saved', RARE, async (t) => {
-  const { site, tab, expect } = await loggedIn(t, 'localStorage');
-  assert.equal(await tab((page) => (site.expire(), site.failOnce(429), call(page))), false);
-  await tab(call);
-  expect({ logins: 1, rotations: 1 });
-});
-
-test('an answer that is too large to store costs no login', RARE, async (t) => {
-  const { site, tab, expect } = await loggedIn(t, 'cookies');
-  site.pad(100_000);
-  await tab((first) => tab((second) => (site.expire(), Promise.all([call(first), call(second)]))));
-  expect({ logins: 1, rotations: 1 });
-});
-
-test('an agent whose lock is broken in its refresh sends no token twice', RARE, async (t) => {
-  const { site, tab, http, beginRefresh, expect } = await loggedIn(t, 'localStorage');
-  await tab(async (page) => {
-    await beginRefresh(page);
-    await http('/lock?force=true', 'DELETE');
-    site.release();
-    assert.ok(await call(page));
-  });
-  expect({ logins: 2 });
-});
-
-test('the last save waits for the lock, and keeps changes that follow a replay', RARE, async (t) => {
+test('the last save waits for the lock, and keeps changes that follow another agent\'s refresh', RARE, async (t) => {
   const lockOutsideWork = AsyncResource.bind(psp.lock.bind(psp));
   const { site, name, tab, sites } = await loggedIn(t, 'localStorage');
   await tab(async (page) => {
@@ -340,12 +314,14 @@ test('a refresh at another site is shared, and groups the two', RARE, async (t) 
   await psp.save(name, state);
   await tab((first) => tab(async (second) => {
     for (const end of [site.expire, site.expire, site.revoke]) {
+      // Both agents may try a revoked token.
+      expect({ logins: 1 });
       end();
       assert.deepEqual(await Promise.all([call(first), call(second)]), [true, true]);
     }
   }));
   assert.deepEqual((await sites()).sites.localhost.group, ['127.0.0.1', 'localhost']);
-  expect({ logins: 2, rotations: 2 });
+  assert.equal(site.counts.logins, 2);
 });
 
 test('an exclusive agent also shares its refreshes', RARE, async (t) => {
@@ -364,53 +340,23 @@ test('a session that has expired gets one new login', RARE, async (t) => {
   expect({ logins: 2 });
 });
 
-test('an idle page is restored if the stored answer has expired', RARE, async (t) => {
-  const { site, tab, expect } = await loggedIn(t, 'localStorage');
-  await tab(async (idle) => {
-    site.expire();
-    site.announce(1);
-    await tab(call);
-    const end = Date.now() + 1000;
-    await until('the answer has expired', () => Date.now() > end);
-    site.expire();
-    await Promise.all([idle.waitForEvent('framenavigated'), call(idle)]);
-  });
-  expect({ logins: 1, rotations: 2 });
-});
-
-test('a page does not try an expired answer that no agent has saved', RARE, async (t) => {
-  const { site, tab, expect } = await loggedIn(t, 'localStorage');
-  site.announce(1);
-  for (const next of ['api()', 'location.reload()']) {
-    await tab(async (page) => {
-      const request = "{ method: 'POST', body: JSON.stringify({ token: tokens().refresh }) }";
-      await tab((forgetful) => forgetful.evaluate(`fetch('/api/refresh', ${request}).then(() => {})`));
-      site.expire();
-      const refreshing = `void getTokens('/api/refresh').then(() => ${next})`;
-      await Promise.all([page.waitForEvent('framenavigated'), page.evaluate(refreshing)]);
-      assert.ok(await call(page));
-    });
-  }
-  expect({ logins: 1, rotations: 4 });
-});
-
-test('without `check`, a login, an unshared rotation and a logout warn', RARE, async (t) => {
+test('without `check`, a login and a logout warn', RARE, async (t) => {
   const { site, tab, health } = await setUp(t, 'localStorage');
   unverified.length = 0;
-  await tab((page) => (site.expire(), call(page)), { refresh: undefined });
+  await tab((page) => (site.expire(), call(page)));
   await tab((page) => page.evaluate('localStorage.clear(); localStorage.visitor = 1'));
-  assert.match(warnings.join(), /no pattern matched.*A logout of/);
+  assert.match(warnings.join(), /^[^,]*A logout of/);
   assert.deepEqual([await health(), unverified.length], ['needs_login', 1]);
 });
 
-test('a page that logs out after a replay leaves the stored login', RARE, async (t) => {
+test('a page that logs out with an outdated login leaves the stored login', RARE, async (t) => {
   const { site, tab, expect } = await setUp(t, 'localStorage');
   await tab(async (idle) => {
     await tab((page) => (site.expire(), call(page)));
     await call(idle);
     await idle.evaluate('localStorage.clear(); localStorage.visitor = 1');
   });
-  assert.match(warnings.join(), /lost credentials/);
+  assert.match(warnings.join(), /lost its credentials/);
   assert.ok(await tab(call));
   expect({ logins: 1 });
 });

@@ -13,6 +13,7 @@ import { checkName } from './names.js';
 import { type Content, RunningBrowsers } from './running-browsers.js';
 import { type Connection, SessionApi } from './sharing/api.js';
 import { Sharing } from './sharing/index.js';
+import { use } from './sharing/playwright/use.js';
 import type {
   AnyContext, HeldLock, LockOptions, RefreshOptions, Renew, Report, Reported, UseArguments,
 } from './sharing/types.js';
@@ -63,7 +64,7 @@ export class PSP {
   ): Promise<Awaited<Result>> {
     checkName(name);
     if (rest.length > 1 && typeof rest[0] !== 'function') checkObject('use', rest.at(0) ?? {}, rest.slice(2));
-    return (await this.#sharing.use(name, browser, rest)) as Awaited<Result>;
+    return (await use(this.#sharing, { name, browser, rest, timeoutMs: this.#transport.timeoutMs })) as Awaited<Result>;
   }
 
   /** Runs work while no other client can write the session. This client's writes inside the work carry the token. */
@@ -101,14 +102,12 @@ export class PSP {
     const data = file?.body ?? source;
     const named = options.format ?? file?.format ?? formatOf(data);
     const isData = Boolean(named) || isDetectable(data);
-    const { body, lost, captured }: Content = isData
+    const { body, lost }: Content = isData
       ? { body: encode(data), lost: [] }
       : await this.#browsers.capture(name, source, options);
     const query = await this.#sharing.queryOf(name, options);
-    await this.#sharing.checkSave(name, options);
     const format = isData ? named : 'playwright';
     const saved = await put(this.#transport, { name, query, body }, { ...options, format });
-    await this.#sharing.noteSave(name, captured);
     const warnings = this.#warn(name, [...lost, ...saved.warnings]);
     if (!patch) return { ...saved, warnings };
     const updated = await catalog.updateSaved(this.#transport, name, patch, saved.etag);
@@ -244,7 +243,6 @@ export class PSP {
     const answer = await this.#transport.send({ ...request, headers: { ...request.headers, ...conditionOf(options) } });
     const { id, version, restored, withoutGood, truncated, warnings } = bodyWith<RolledBack>(answer, 'restored');
     const etag = etagOf(answer);
-    await this.#sharing.noteSave(name);
     return { id, version, etag, restored, withoutGood, truncated, warnings: this.#warn(name, strings(warnings)) };
   }
 

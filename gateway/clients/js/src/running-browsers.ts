@@ -7,7 +7,6 @@ import { besideOthers, leavesOthers, readIdentity } from './identity.js';
 import { applyAndCheck } from './leftovers.js';
 import { lostOnCapture } from './losses.js';
 import { keepingUnseen } from './session-storage.js';
-import type { Capture } from './sharing/driver.js';
 import { EMPTY_STATE } from './sharing/states.js';
 import type { Browser, Loaded, SaveOptions, StorageState } from './types.js';
 import { WHOLE, withoutIgnored } from './whole.js';
@@ -20,7 +19,6 @@ const UNREADABLE = [400, 403, 404, 409, 410, 422];
 export interface Content {
   body: string | Uint8Array;
   lost: string[];
-  captured?: Capture;
 }
 
 /** What the client lends to this file. */
@@ -59,7 +57,7 @@ export class RunningBrowsers {
       this.#remember(name, state);
       const body = JSON.stringify(state);
       const lost = [...lostOnCapture(body, target.version), ...read.warnings, ...warnings];
-      return { body, lost, captured: { context: target.context, state } };
+      return { body, lost };
     });
   }
 

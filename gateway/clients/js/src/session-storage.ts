@@ -61,6 +61,13 @@ export function folded(state: StorageState, replaced = EMPTY_STATE): StorageStat
   return { ...state, origins };
 }
 
+/** The reverse of `folded`, for one origin. */
+export function unfolded({ origin, localStorage }: Origin): Origin {
+  const sessionStorage = localStorage.filter(({ name, value }) => name.startsWith(PREFIX) && value.startsWith('"'))
+    .map(({ name, value }) => ({ name: name.slice(PREFIX.length), value: JSON.parse(value) as string }));
+  return { origin, localStorage: localStorage.filter((entry) => !isOurs(entry)), sessionStorage };
+}
+
 /** Writes into the tabs that show an origin, and into blank ones. It is for a connection that ends afterwards. */
 export async function fillTabs(context: BrowserContext, origins: Origin[]): Promise<void> {
   const scriptOf = ({ origin, sessionStorage }: Origin) => callOf(WRITE_TAB, { origin, sessionStorage });
@@ -96,10 +103,8 @@ export async function withSessionStorage(context: BrowserContext, read: () => Pr
   for (const tab of tabs) if (tab) found.set(tab[0], [...(found.get(tab[0]) ?? []), ...tab[1]]);
   for (const { origin, localStorage } of state.origins) {
     if (!mirrors.has(context) || !localStorage.some(isOurs)) continue;
-    const entries = localStorage.filter(({ name }) => name.startsWith(PREFIX));
-    found.set(origin, entries.filter(({ value }) => value.startsWith('"')).map(({ name, value }) =>
-      ({ name: name.slice(PREFIX.length), value: JSON.parse(value) as string })));
-    if (entries.some(({ value }) => value === 'false')) {
+    found.set(origin, unfolded({ origin, localStorage }).sessionStorage ?? []);
+    if (localStorage.some(({ name, value }) => name.startsWith(PREFIX) && value === 'false')) {
       warnings.push(`The sessionStorage of ${origin} is too large, so its largest entries are not saved.`);
     }
   }

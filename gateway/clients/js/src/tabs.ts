@@ -5,6 +5,8 @@ import { PSPError } from './errors.js';
 
 /** A tab does not answer while it shows a dialog, or while its navigation waits for the site. */
 const TAB_TIMEOUT_MS = 5_000;
+const UNLOAD_TIMEOUT_MS = 10_000;
+const CALL_TIMEOUT_MS = 30_000;
 
 /** The origin of a web address; none for `about:blank` and its like. */
 export function originOf(url: string): string[] {
@@ -39,6 +41,11 @@ export function ask<T>(frame: Frame, expression: string, timeoutMs = TAB_TIMEOUT
   return step('read a tab', timeoutMs, frame.evaluate<T>(expression)).catch(() => undefined);
 }
 
+const ownTabs = new WeakSet<Page>();
+
+/** Whether `withPage` has opened a tab. */
+export const isOwnTab = (page: Page) => ownTabs.has(page);
+
 /** Runs `use` in a new tab, and closes it. */
 export async function withPage<T>(context: BrowserContext, use: (page: Page) => Promise<T>): Promise<T> {
   const page = await context.newPage().catch(async (failure: Error) => {
@@ -48,6 +55,7 @@ export async function withPage<T>(context: BrowserContext, use: (page: Page) => 
     const opening = context.waitForEvent('page');
     return (await Promise.all([opening, owner.evaluate("void window.open('about:blank', '', 'noopener')")]))[0];
   });
+  ownTabs.add(page);
   try {
     return await use(page);
   } finally {
@@ -71,4 +79,18 @@ export async function visitEmpty<T extends { origin: string }>(
     await page.goto(`${it.origin}#psp-edge`);
     await use?.(it, session);
   }
+}
+
+/** For calls that have no timeout of their own. */
+export const bounded = <T>(call: Promise<T>, timeoutMs = CALL_TIMEOUT_MS) => step('use the browser', timeoutMs, call);
+
+/** For calls that fail only because their page is gone. */
+export const ignore = () => undefined;
+
+/** Ends a tab's document. Its requests end with it, except those with `keepalive`. */
+export async function unload(page: Page): Promise<void> {
+  // Chromium can hang if a tab closes before its `load`.
+  const leave = () => page.goto('about:blank', { timeout: UNLOAD_TIMEOUT_MS });
+  // Another navigation can overtake the first attempt.
+  await leave().catch(leave).catch(ignore);
 }

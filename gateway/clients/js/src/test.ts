@@ -1,6 +1,6 @@
 // Playwright Test with a shared login: after `test.use({ login: 'shop' })`, each test runs inside `psp.use`.
 
-import { type Page, test as base } from '@playwright/test';
+import { type Page, type PlaywrightTestOptions, test as base } from '@playwright/test';
 import { PSP } from './client.js';
 import { members } from './errors.js';
 import { identityOf } from './identity.js';
@@ -29,19 +29,31 @@ async function storedIdentity(name: string) {
   return loading.then(({ text }) => identityOf(members(text)), () => undefined);
 }
 
+/** Service workers are blocked as in `use`, unless the project or the test chooses. */
+function defaultForWorkers(
+  { contextOptions, login }: LoginOptions & Pick<PlaywrightTestOptions, 'contextOptions'>,
+  use: (policy: 'allow' | 'block') => Promise<void>,
+): Promise<void> {
+  return use(contextOptions.serviceWorkers ?? (login ? 'block' : 'allow'));
+}
+
 /** Playwright's `test`, whose `context` and `page` have the login. */
 export const test = base.extend<LoginOptions>({
   login: [undefined, { option: true }],
+  // Playwright's types do not foresee a new default for one of its own options.
+  serviceWorkers: [defaultForWorkers, { option: true }] as unknown as typeof defaultForWorkers,
   // A context takes an identity only when it is made. Playwright prefers `userAgent` and its like to these options.
   contextOptions: async ({ contextOptions, login }, use) => {
     const identity = login ? await storedIdentity(typeof login === 'string' ? login : login.name) : undefined;
     await use({ ...identity, ...contextOptions });
   },
-  context: [async ({ browser, context, baseURL, login, userAgent, locale, timezoneId, viewport }, use, testInfo) => {
+  context: [async (
+    { browser, context, baseURL, login, userAgent, locale, timezoneId, viewport, serviceWorkers }, use, testInfo,
+  ) => {
     if (!login) return use(context);
     const { name, ...options } = typeof login === 'string' ? { name: login, url: undefined } : login;
     const url = options.url !== undefined && baseURL ? new URL(options.url, baseURL).href : options.url;
-    const own = { baseURL, userAgent, locale, timezoneId, viewport };
+    const own = { baseURL, userAgent, locale, timezoneId, viewport, serviceWorkers };
     psp ??= new PSP();
     await psp.use(name, new Lent(browser, context), { ...options, url, context: own }, async () => {
       await use(context);

@@ -28,7 +28,7 @@ interface Turn {
 }
 
 /** The events of one connection. It ends with an error. */
-async function* eventsOf(transport: Transport, turn: Turn, request: Request, signal?: AbortSignal) {
+export async function* eventsOf(transport: Transport, turn: Turn, request: Request, signal?: AbortSignal) {
   const base = transport.nodeAt(turn.number);
   const node = new URL(base).origin;
   const silenceMs = Math.min(SILENCE_MS, transport.timeoutMs);
@@ -86,9 +86,16 @@ function eventOf(name: string, { event = '', id = '', data = '' }: Fields): Watc
   return { type: 'updated', version: String(version), etag: `"${id}"`, resync: resync === true };
 }
 
-export async function* watch(transport: Transport, name: string, options: WatchOptions): AsyncGenerator<WatchEvent> {
+/** The changes of a login. `extra` is added to the request. */
+export async function* watch(
+  transport: Transport,
+  name: string,
+  options: WatchOptions,
+  extra: Pick<Request, 'query' | 'headers'> = {},
+): AsyncGenerator<WatchEvent> {
   const { since, signal } = options;
-  const query: Record<string, string> = options.health ? { health: 'true' } : {};
+  const query: Record<string, string> = { ...extra.query, ...(options.health && { health: 'true' }) };
+  const request: Request = { method: 'GET', name, route: '/events', query, headers: extra.headers };
   if (since !== undefined) {
     query.from = VERSION.exec(since)?.slice(1).filter(Boolean).join('@') ?? '';
     if (!query.from) throw invalid('`since` must be an etag, or a version, as "1.7".');
@@ -107,7 +114,7 @@ export async function* watch(transport: Transport, name: string, options: WatchO
   for (const turn = { number: 0, failures: 0 }; !signal?.aborted; turn.number++) {
     const isDiscovered = !transport.endpoints.given.includes(transport.nodeAt(turn.number));
     try {
-      for await (const fields of eventsOf(transport, turn, { method: 'GET', name, route: '/events', query }, signal)) {
+      for await (const fields of eventsOf(transport, turn, request, signal)) {
         [hasBegun, lostAt, turn.failures] = [true, undefined, 0];
         if (fields.id) query.from = fields.id;
         const event = eventOf(name, fields);

@@ -29,8 +29,6 @@ class Shop:
         """For `use` of both clients."""
         return {
             "url": self.url,
-            "sites": ["127.0.0.1"],
-            "refresh": "**/api/refresh",
             "check": lambda page: page.get_by_text("Sign out").is_visible(),
             "login": lambda page: page.get_by_text("Sign in").click(),
             **changes,
@@ -42,11 +40,18 @@ class Shop:
     def expect(self, **wanted: int) -> None:
         """Compares the site's counts, and that it has seen no token twice."""
         counts = self.control("counts")
-        assert counts == {**counts, "reuses": 0, **wanted}
+        assert counts == {**counts, "reuses": 0, **wanted}, counts
 
     def open(self, context: BrowserContext) -> Page:
         page = context.new_page()
         page.goto(self.url, wait_until="commit")
+        page.get_by_text("Sign out").wait_for()
+        return page
+
+    def log_in(self, context: BrowserContext) -> Page:
+        page = context.new_page()
+        page.goto(self.url)
+        page.get_by_text("Sign in").click()
         page.get_by_text("Sign out").wait_for()
         return page
 

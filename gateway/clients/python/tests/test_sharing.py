@@ -4,21 +4,24 @@ import asyncio
 import json
 import os
 import shutil
+import socket
 import subprocess
 import sys
 import uuid
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import httpx
 import pytest
 from conftest import MakeClient
 from playwright.async_api import Browser as AsyncBrowser
 from playwright.async_api import async_playwright
-from playwright.sync_api import Browser, sync_playwright
+from playwright.sync_api import Browser, Error, Page, sync_playwright
 from shop import HTTP, Shop, until
 
 from psp_edge import PSP, AsyncPSP, NotLoggedInError, PSPError, PSPWarning, Reported
@@ -87,80 +90,183 @@ def sites(shop: Shop) -> Any:
     return ask("GET", f"{shop.name}/sites").json()
 
 
-class TestSynchronousUse:
-    def test_a_logout_without_check_needs_a_login(self, browser: Browser, shop: Shop) -> None:
-        options = shop.options(check=None)
-        with pytest.warns(PSPWarning, match="A logout of"), PSP().use(shop.name, browser, **options) as context:
-            shop.open(context).evaluate("localStorage.clear(); localStorage.visitor = 1")
-        assert sites(shop)["sites"]["127.0.0.1"]["health"] == "needs_login"
+def stored(shop: Shop) -> str:
+    return json.dumps(PSP().load(shop.name))
 
-    @pytest.mark.parametrize("mode", ["cookies", pytest.param("memory", marks=pytest.mark.rare)])
-    def test_two_agents_of_a_thread_share_each_rotation(self, browser: Browser, make_shop: MakeShop, mode: str) -> None:
+
+def fail_and_recover(psp: PSP, shop: Shop) -> None:
+    with socket.socket() as closed, pytest.raises(httpx.ConnectError):
+        closed.bind(("127.0.0.1", 0))
+        psp.refresh(shop.name, lambda _state: HTTP.get(f"http://127.0.0.1:{closed.getsockname()[1]}").json())
+    assert sites(shop)["sites"]["127.0.0.1"]["refreshState"] == "idle"
+    failure = TimeoutError()
+    with pytest.raises(TimeoutError):
+        psp.refresh(shop.name, Mock(side_effect=failure))
+    with pytest.raises(NotLoggedInError, match="failed again") as raised:
+        psp.refresh(shop.name, Mock(side_effect=failure))
+    assert failure in (raised.value.__cause__, raised.value.__context__)
+    assert psp.refresh(shop.name, shop.renew)["origins"] == psp.load(shop.name)["origins"]
+
+
+class TestSynchronousUse:
+    @pytest.mark.parametrize("mode", ["localStorage", "session", "cookies", "memory", "page"])
+    def test_agents_share_rotations_without_options(self, browser: Browser, make_shop: MakeShop, mode: str) -> None:
         psp, shop = PSP(), make_shop(mode)
-        with psp.use(shop.name, browser, **shop.options(check=None)) as one, psp.use(shop.name, browser) as other:
+        with browser.new_context() as context:
+            psp.save(shop.name, shop.log_in(context))
+        with psp.use(shop.name, browser) as one, psp.use(shop.name, browser) as other:
             first, second = shop.open(one), shop.open(other)
             first.route("**/*", lambda route: route.continue_())
-            other.route("**/*", lambda route, request: route.continue_(headers={**request.headers, "x-own": "1"}))
-            first.route("**/*", block := lambda route: route.abort())
-            first.unroute("**/*", block)
-            for pages in ([first, second], [first], [first], [second, first]):
+            for pages in ([first, second], [second]):
                 shop.control("expire")
                 for page in pages:
-                    page.evaluate("void (calls = Promise.all([api(), api()]))")
-                assert all(page.evaluate("calls") == [True, True] for page in pages)
-            with pytest.raises(PSPError, match="would spend the refresh token"):
-                first.request.post(f"{shop.url}/api/refresh")
+                    if mode == "page":
+                        page.reload()
+                    page.evaluate("void (called = api())")
+                assert all(page.evaluate("called") for page in pages)
+        with psp.use(shop.name, browser) as later:
+            shop.open(later)
         shop.expect(logins=1)
-        assert shop.control("counts")["rotations"] >= 4
+        assert shop.control("counts")["rotations"] >= 2
         assert browser.contexts == []
 
-    def test_a_call_returns_after_its_refresh_is_saved_and_pages_follow_other_logins(
-        self, browser: Browser, shop: Shop
-    ) -> None:
-        psp = PSP()
-        with psp.use(shop.name, browser, **shop.options(check=None)) as context:
+    def test_a_refresh_goes_on_while_the_work_sleeps(self, browser: Browser, shop: Shop) -> None:
+        def other_agent() -> None:
+            with sync_playwright() as playwright:
+                own = playwright.chromium.launch(executable_path=CHROMIUM)
+                with PSP().use(shop.name, own, lock={"wait_seconds": 20}) as context:
+                    shop.control("expire")
+                    shop.open(context)
+
+        with PSP().use(shop.name, browser) as context, ThreadPoolExecutor(1) as thread:
             page = shop.open(context)
             shop.control("expire")
-            assert page.evaluate("api()")
-            assert "lock" not in sites(shop)
+            page.evaluate("void setTimeout(() => (called = api()), 200)")
+            until(lambda: shop.control("counts")["rotations"] == 1)
+            thread.submit(other_agent).result()
+            assert page.evaluate("called") and page.evaluate("api()")
+        shop.expect(logins=1)
+
+    def test_a_request_without_a_page_takes_its_turn(self, browser: Browser, make_shop: MakeShop) -> None:
+        psp, shop = PSP(), make_shop("cookies")
+        options = shop.options(context={"base_url": shop.url})
+        with psp.use(shop.name, browser, **options) as one, psp.use(shop.name, browser) as other:
+            page = shop.open(other)
+            assert one.request.post("/api/refresh").ok
+            assert one.request.put("/echo", params={"a": 1}, data={"b": "ü"}).json()[0] == "PUT"
+            with pytest.raises(Error, match="401"):
+                one.request.get("/redirect/401?/", fail_on_status_code=True)
+            page.route("**/api/refresh", lambda route: route.fulfill(response=route.fetch()))
             shop.control("expire")
-            psp.refresh(shop.name, shop.renew)
-            for control in ("counts", "revoke"):
-                shop.control(control)
-                page.evaluate("document.body.innerHTML = ''; void api()")
-                page.get_by_text("Sign out").wait_for()
-        shop.expect(logins=2, rotations=2)
+            assert page.evaluate("api()")
+            assert one.request.post("/api/refresh").ok
+        shop.expect(logins=1, rotations=3)
 
-    def test_a_state_whose_check_is_false_is_reported_and_not_saved(self, browser: Browser, shop: Shop) -> None:
-        psp = PSP()
-        etag = psp.get(shop.name).etag
-        warns = pytest.warns(PSPWarning, match="not saved.*`check` returned false")
-        with warns as warned, psp.use(shop.name, browser, **shop.options()) as context:
-            shop.open(context).evaluate("localStorage.clear()")
-        assert (psp.get(shop.name).etag, warned[0].filename) == (etag, __file__)
-        with pytest.raises(NotLoggedInError, match=r"reported.*Pass `login`"), psp.use(shop.name, browser):
-            pytest.fail("the work has begun")
-
-    def test_a_revoked_login_fails_the_work_with_its_reason(self, browser: Browser, shop: Shop) -> None:
-        shop.control("revoke")
-        use = PSP().use(shop.name, browser, refresh="**/api/refresh")
-        with pytest.raises(NotLoggedInError, match="status 401"), use as context:
+    def test_cookies_that_the_work_sets_are_saved_only_at_its_end(self, browser: Browser, make_shop: MakeShop) -> None:
+        psp, shop = PSP(), make_shop("cookies")
+        with browser.new_context() as own:
+            psp.save(shop.name, shop.log_in(own))
+            own.clear_cookies()
+            shop.log_in(own)
+            others: Any = own.cookies()
+        before = stored(shop)
+        with pytest.raises(KeyError), psp.use(shop.name, browser) as context:
+            context.clear_cookies()
+            context.add_cookies(others)
             shop.open(context)
+            raise KeyError
+        assert stored(shop) == before
+
+    def test_lock_refresh_and_save_work_inside_the_block(self, browser: Browser, shop: Shop) -> None:
+        psp = PSP()
+        with psp.use(shop.name, browser) as context:
+            page = shop.open(context)
+            with psp.lock(shop.name, holder="ada"):
+                shop.control("expire")
+                assert page.evaluate("api()") and sites(shop)["lock"]["holder"] == "ada"
+                psp.save(shop.name, context)
+                with pytest.raises(PSPError, match="423 locked"):
+                    PSP().update(shop.name, tags=["a"])
+            fail_and_recover(psp, shop)
+            shop.control("expire")
+            # The page has a spent token, so it is loaded again.
+            page.evaluate("document.body.innerHTML = ''; void api()")
+            page.get_by_text("Sign out").wait_for()
+            with pytest.raises(PSPError, match="lock") as raised, psp.lock(shop.name, ttl_seconds=1) as held:
+                ask("DELETE", f"{shop.name}/lock?force=true")
+                assert held.lost.wait(60)
+            assert raised.value.code == "lock_lost"
+        shop.expect(logins=1)
+
+    def test_agents_inside_a_lock_borrow_it(self, browser: Browser, shop: Shop) -> None:
+        psp = PSP()
+        with psp.lock(shop.name, holder="ada"):
+            shop.control("expire")
+            with psp.use(shop.name, browser, lock={"wait_seconds": 5}) as context:
+                shop.open(context).evaluate("localStorage.cart = 'tea'")
+                psp.update(shop.name, tags=["a"])
+            assert sites(shop)["lock"]["holder"] == "ada" and "tea" in stored(shop)
+        shop.expect(logins=1, rotations=1)
 
     def test_an_exclusive_agent_renews_its_lock_and_saves_after_an_error(
         self, browser: Browser, make_shop: MakeShop
     ) -> None:
-        psp, shop = PSP(), make_shop("page")
-        options = shop.options(exclusive=True, refresh=None, check=None, lock={"ttl_seconds": 3})
-        with pytest.raises(KeyError, match="mine"), psp.use(shop.name, browser, **options) as context:
+        psp, shop, mine = PSP(), make_shop("page"), KeyError("mine")
+
+        def login(page: Page) -> None:
+            psp.save(shop.name, "visitor=1", url=shop.url)
+            page.get_by_text("Sign in").click()
+
+        options = shop.options(exclusive=True, check=None, login=login, lock={"ttl_seconds": 3})
+        with pytest.raises(KeyError) as raised, psp.use(shop.name, browser, **options) as context:
             shop.open(context)
+            psp.update(shop.name, tags=["a"])
             expires = sites(shop)["lock"]["expires"]
             until(lambda: sites(shop)["lock"]["expires"] > expires)
             context.close()
-            raise KeyError("mine")
+            raise mine
         with psp.use(shop.name, browser, **options) as context:
             shop.open(context)
         shop.expect(logins=1, rotations=2)
+        assert raised.value is mine
+
+    def test_errors_keep_their_class_and_callbacks_their_own(self, browser: Browser, shop: Shop) -> None:
+        with pytest.raises(NotLoggedInError, match="`wait_for_login`") as missing, PSP().use("free", browser):
+            pytest.fail("the work has begun")
+        with pytest.raises(PSPError, match="PSP_API_KEY") as refused, PSP(api_key="psp_no").use("free", browser):
+            pytest.fail("the work has begun")
+        assert (missing.value.code, refused.value.code, refused.value.status) == ("needs_login", "unauthorized", 401)
+        for name, callback, error in [(shop.name, "check", KeyError()), ("free", "login", KeyboardInterrupt())]:
+            options: dict[str, Any] = {callback: Mock(side_effect=error)}
+            with pytest.raises(type(error)) as raised, PSP().use(name, browser, **options):
+                pytest.fail("the work has begun")
+            assert raised.value is error
+        with PSP().lock("free", wait_seconds=0):
+            assert browser.contexts == []
+
+    def test_a_warning_names_the_callers_line_and_prevents_no_save(self, browser: Browser, shop: Shop) -> None:
+        use = partial(PSP().use, shop.name, browser, sites=["127.0.0.1", "other.example"])
+        with pytest.warns(PSPWarning, match=f'Session "{shop.name}": .*other.example') as warned, use():
+            pass
+        assert warned[0].filename == __file__
+        with pytest.raises(PSPWarning), use() as context:
+            shop.open(context).evaluate("localStorage.cart = 'tea'")
+        assert "tea" in stored(shop)
+
+    @pytest.mark.parametrize("options", [{}, {"service_workers": "allow"}])
+    def test_service_workers_are_blocked_by_default(self, browser: Browser, shop: Shop, options: Any) -> None:
+        with PSP().use(shop.name, browser, context=options) as context:
+            source = shop.open(context).evaluate("String(navigator.serviceWorker.register)")
+        assert ("native code" in source) == bool(options)
+
+    @pytest.mark.rare
+    def test_a_state_whose_check_is_false_is_not_saved(self, browser: Browser, shop: Shop) -> None:
+        psp = PSP()
+        etag = psp.get(shop.name).etag
+        warns = pytest.warns(PSPWarning, match="not saved.*`check` returned false")
+        with warns, psp.use(shop.name, browser, **shop.options()) as context:
+            shop.open(context).evaluate("localStorage.clear()")
+        assert psp.get(shop.name).etag == etag
 
 
 def test_async_agents_log_in_once_and_share_rotations_also_if_one_is_cancelled(make_shop: MakeShop) -> None:
@@ -178,6 +284,10 @@ def test_async_agents_log_in_once_and_share_rotations_also_if_one_is_cancelled(m
                 await page.get_by_text("Sign out").wait_for()
                 opened.put_nowait((asyncio.current_task(), page))
                 await ended.wait()
+                async with psp.lock(shop.name):
+                    assert (await context.request.get(f"{shop.url}/echo")).ok
+                    await context.clear_cookies(name="none")
+                    await psp.update(shop.name, tags=["a"])
 
         async with async_playwright() as playwright:
             browser = await playwright.chromium.launch(executable_path=CHROMIUM)
@@ -200,6 +310,8 @@ def test_async_agents_log_in_once_and_share_rotations_also_if_one_is_cancelled(m
             ended.set()
             await asyncio.wait(agents)
             assert (cancelled.cancelled(), survivor.result(), browser.contexts) == (True, None, [])
+            with pytest.raises(asyncio.TimeoutError):
+                await asyncio.wait_for(psp.use("free", browser, wait_for_login=600).__aenter__(), 0.5)
         async with psp.lock(shop.name):
             assert "tea" in json.dumps(await psp.load(shop.name))
             await psp.refresh(shop.name, lambda state: asyncio.to_thread(shop.renew, state))
@@ -209,22 +321,19 @@ def test_async_agents_log_in_once_and_share_rotations_also_if_one_is_cancelled(m
     shop.expect(logins=1, rotations=4)
 
 
-def test_concurrent_refreshes_spend_no_token_twice_and_a_failed_one_costs_one_login(shop: Shop) -> None:
+def test_concurrent_refreshes_spend_no_token_twice_and_a_failed_one_is_tried_again(shop: Shop) -> None:
     psp = PSP()
-
-    def refresh_in_threads() -> None:
-        with ThreadPoolExecutor(4) as threads:
-            list(threads.map(lambda _: psp.refresh(shop.name, shop.renew, login=shop.login), range(4)))
-
-    refresh_in_threads()
+    with ThreadPoolExecutor(4) as threads:
+        list(threads.map(lambda _: psp.refresh(shop.name, shop.renew), range(4)))
     psp.refresh(shop.name, lambda state: state)
-    shop.control("failOnce?500")
+    fail_and_recover(psp, shop)
+    psp.refresh(shop.name, shop.renew)
+    shop.control("revoke")
     with pytest.raises(httpx.HTTPStatusError):
-        psp.refresh(shop.name, shop.renew)
-    with pytest.raises(NotLoggedInError, match="may be spent"):
-        psp.refresh(shop.name, shop.renew)
-    refresh_in_threads()
-    shop.expect(logins=2)
+        psp.refresh(shop.name, shop.renew, login=shop.login)
+    psp.refresh(shop.name, shop.renew, login=shop.login)
+    # The refused token has got its second try.
+    shop.expect(logins=2, reuses=1)
 
 
 def jar(a: str, b: str) -> list[dict[str, Any]]:
@@ -270,5 +379,5 @@ def test_workers_of_xdist_log_in_once_and_pass_across_a_rotation(make_shop: Make
     command = [sys.executable, "-m", "pytest", *plugins, *options]
     run = subprocess.run(command, cwd=tmp_path, env=env, stdout=subprocess.PIPE, text=True, timeout=300)
     assert run.returncode == 0 and "3 passed, 1 xfailed" in run.stdout and "PSPWarning" not in run.stdout, run.stdout
-    shop.expect(logins=1, rotations=1)
+    shop.expect(logins=1)
     assert {it["name"] for it in PSP().load("workers")["origins"][0]["localStorage"]} == {"tokens", "gw0"}

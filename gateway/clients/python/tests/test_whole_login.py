@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import test_sharing
 from playwright.async_api import async_playwright
-from playwright.sync_api import Browser, BrowserContext, Page
+from playwright.sync_api import Browser
 from shop import Shop
 from test_sharing import CHROMIUM, MakeShop
 
@@ -39,21 +39,13 @@ KEY = """new Promise(async (resolve) => {
 """Stores a key in a new database, and tells whether the database has one."""
 
 
-def log_in(context: BrowserContext, shop: Shop) -> Page:
-    page = context.new_page()
-    page.goto(shop.url)
-    page.get_by_text("Sign in").click()
-    page.get_by_text("Sign out").wait_for()
-    return page
-
-
 @pytest.fixture
 def shop(make_shop: MakeShop, browser: Browser) -> Shop:
     """It has its tokens in sessionStorage, and compares the user agent. The second save finds no tab."""
     shop = make_shop("session")
     shop.control("compareAgents")
     with browser.new_context(**ADA) as context:
-        with log_in(context, shop):
+        with shop.log_in(context):
             PSP().save(shop.name, context)
         PSP().save(shop.name, context)
     return shop
@@ -79,23 +71,25 @@ class TestSync:
         with pytest.warns(PSPWarning, match="keeps the user agent"), PSP().use(shop.name, browser, **options):
             pass
         with pytest.warns(PSPWarning, match="keeps the user agent"), browser.new_context() as context:
-            PSP().save(shop.name, log_in(context, other), sites=["localhost"])
+            PSP().save(shop.name, other.log_in(context), sites=["localhost"])
         with PSP().use(shop.name, browser) as context:
             shop.open(context)
 
     @pytest.mark.rare
     def test_a_restore_in_use_leaves_a_crypto_key(self, browser: Browser, shop: Shop, other: Shop) -> None:
         with pytest.warns(PSPWarning, match="CryptoKey"), PSP().use(shop.name, browser, **shop.options()) as context:
-            second = log_in(context, other)
+            second = other.log_in(context)
             second.evaluate(KEY)
             shop.control("revoke")
+            # The page waits for a whole login.
+            context.set_default_timeout(120_000)
             shop.open(context)
             assert second.evaluate(KEY)
         shop.expect(logins=2)
 
     def test_a_restore_leaves_a_crypto_key_and_warns(self, browser: Browser, shop: Shop, other: Shop) -> None:
         with browser.new_context(user_agent="Ada/1", locale="fr", timezone_id="Asia/Tokyo") as context:
-            second = log_in(context, other)
+            second = other.log_in(context)
             second.evaluate(KEY)
             with pytest.warns(PSPWarning, match='saved with the locale "de-CH" and the viewport'):
                 PSP().restore(shop.name, context)
@@ -124,7 +118,7 @@ class TestSync:
     @pytest.mark.rare
     def test_a_restarted_profile_keeps_its_origins(self, browser: Browser, other: Shop, tmp_path: Path) -> None:
         with browser.browser_type.launch_persistent_context(tmp_path, executable_path=CHROMIUM) as context:
-            log_in(context, other)
+            other.log_in(context)
         for origins in ([other.url], []):
             with browser.browser_type.launch_persistent_context(tmp_path, executable_path=CHROMIUM) as context:
                 PSP().save(other.name, context, origins=origins)

@@ -6,9 +6,13 @@ import { mkdir, mkdtemp, readFile, readdir, rm, symlink, writeFile } from 'node:
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { pathToFileURL } from 'node:url';
+import { chromium } from 'playwright';
 import { PSP } from '../../js/dist/index.js';
+import { call, open, withoutBrowser } from '../sharing/visitors.mjs';
 import { startCluster } from '../support/cluster.mjs';
 import { CLIENTS, run } from '../support/programs.mjs';
+import { MODES, startRotatingSite } from '../support/rotating-site.mjs';
 import { startSite } from '../support/site.mjs';
 import { runSnippet, snippetsOf } from '../support/snippets.mjs';
 
@@ -55,6 +59,25 @@ async function runPage(snippets, settings) {
   }
 }
 
+/** An agent of a release that names the refresh, and one of today that does not, refresh in turns and together. */
+async function shareWith(t, tree, { PSP_ENDPOINT: endpoint, PSP_API_KEY: apiKey }, mode) {
+  const released = await import(pathToFileURL(join(tree, 'gateway/clients/js/dist/index.js')));
+  const [old, present] = [released.PSP, PSP].map((Client) => new Client({ endpoint, apiKey, onWarning() {} }));
+  const [site, browser] = [await startRotatingSite(mode),
+    await chromium.launch({ executablePath: process.env.CHROMIUM })];
+  t.after(() => browser.close().finally(site.stop));
+  await present.save(mode, await withoutBrowser(site).login());
+  const named = { refresh: '**/api/refresh' };
+  await old.use(mode, browser, named, (first) => present.use(mode, browser, {}, async (second) => {
+    const pages = [await open(first, site), await open(second, site)];
+    for (const callers of [[0], [1], [0, 1], [1], [1], [0], [0], [0, 1], [1]]) {
+      site.expire();
+      assert.ok((await Promise.all(callers.map((index) => call(pages[index])))).every(Boolean));
+    }
+  }));
+  assert.deepEqual([site.counts.logins, site.counts.reuses], [1, 0]);
+}
+
 // FIRST_PORT gives all clusters the same ports.
 describe('the examples', { concurrency: process.env.FIRST_PORT ? 1 : 2 }, () => {
   for (const { version, commit, prints } of RELEASES) {
@@ -66,6 +89,10 @@ describe('the examples', { concurrency: process.env.FIRST_PORT ? 1 : 2 }, () => 
       t.after(cluster.stop);
       const site = await startSite();
       t.after(site.stop);
+      for (const mode of version === '0.9.0' ? [] : MODES) {
+        await t.test(`its agents share a token in ${mode} with today's`, (own) =>
+          shareWith(own, tree, cluster.env, mode));
+      }
       const pages = (await readdir(join(tree, 'docs/tools'))).map((name) => `docs/tools/${name}`);
       pages.push('gateway/clients/js/README.md', 'gateway/clients/python/README.md');
 

@@ -24,7 +24,7 @@ export async function logInForSixAgents(t, name, { rotates, ...settings }) {
       return call(page);
     })));
 
-  const words = ['login', name, person.url.replace('http://', ''), '--refresh', '**/api/refresh'];
+  const words = ['login', name, person.url.replace('http://', '')];
   const login = start(t, words, { ...settings, env: { ...settings.env, DISPLAY: display.name } });
   await login.says(/Log in in the window/);
   await person.givesPassword();
@@ -36,7 +36,8 @@ export async function logInForSixAgents(t, name, { rotates, ...settings }) {
   assert.deepEqual(login.profiles(), []);
 
   assert.deepEqual(await agents, Array(6).fill({ status: 'fulfilled', value: true }));
-  assert.deepEqual(shop.counts, { ...shop.counts, logins: 1, rotations: Number(rotates), reuses: 0 });
+  assert.deepEqual(shop.counts, { ...shop.counts, logins: 1, reuses: 0 });
+  assert.equal(shop.counts.rotations > 0, Boolean(rotates));
   const { sites } = await psp.status(name);
   assert.deepEqual(Object.keys(sites), ['shop.localhost']);
   const stored = JSON.stringify(await psp.load(name, { format: 'psp' }));

@@ -14,7 +14,9 @@ process.on('disconnect', () => process.exit());
 
 async function runBrowser(agent, orders) {
   const browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
-  const options = { ...optionsFor(site.url), context: { userAgent: agent }, lock: { ttlSeconds, holder: agent } };
+  const options = {
+    ...optionsFor(site.url), refresh: undefined, context: { userAgent: agent }, lock: { ttlSeconds, holder: agent },
+  };
   const next = async () => (await orders.next()).value[0];
   for (;;) {
     let order = await next();

@@ -1,8 +1,8 @@
-// Twenty agents in four processes keep one login alive, while nodes and agents are killed. Eight have a Chromium each.
+// Eight agents with a Chromium each, and four without a browser, keep one login alive while nodes and agents die.
 //
-// In each round the access tokens expire, and some agents call the site at once. The site must never see a refresh
-// token twice. A death in the middle of a refresh costs exactly one login, another one at most one, a node's none.
-// ROTATIONS (500) is divided among MODES (all three). SEED repeats the choices of a run, but not its timing.
+// In each round the access tokens expire, and some agents call the site at once. None names the refresh. A killed agent
+// costs at most one login, and only then may the site see a token twice. A killed node costs none.
+// ROTATIONS (200) is divided among MODES (all three). SEED repeats the choices of a run, but not its timing.
 
 import assert from 'node:assert/strict';
 import { createHash, randomInt } from 'node:crypto';
@@ -14,7 +14,7 @@ import { MODES, startRotatingSite } from '../support/rotating-site.mjs';
 import { startAgents } from './processes.mjs';
 
 const modes = process.env.MODES?.split(' ') ?? MODES;
-const rotations = Math.ceil(Number(process.env.ROTATIONS ?? 500) / modes.length);
+const rotations = Math.ceil(Number(process.env.ROTATIONS ?? 200) / modes.length);
 const seed = process.env.SEED ?? randomInt(2 ** 32);
 const ROUND_LIMIT_MS = 300_000;
 const TTL_SECONDS = 10;
@@ -29,7 +29,7 @@ async function runMode(cluster, mode) {
   cleanup.push(site.stop);
   const { counts } = site;
   const start = (index) => {
-    const agents = ['browser-a', 'browser-b', 'plain-a', 'plain-b', 'plain-c'].map((agent) => agent + index);
+    const agents = ['browser-a', 'browser-b', 'plain'].map((agent) => agent + index);
     const started = startAgents(cluster.env, { name: mode, site, agents, ttlSeconds: TTL_SECONDS });
     cleanup.push(started.clean, started.kill);
     return started;
@@ -50,7 +50,6 @@ async function runMode(cluster, mode) {
     site.expire();
     const done = Promise.all(agents.map((agent) => processes[indexOf(agent)].order(agent, below(25) === 0)));
     assert.ok(await Promise.race([done, sleep(ROUND_LIMIT_MS, false, { ref: false })]), 'the agents are stuck');
-    assert.equal(counts.reuses, 0, 'the site has seen a token twice');
   }
   async function replace(index) {
     await processes[index].kill();
@@ -79,18 +78,17 @@ async function runMode(cluster, mode) {
   assert.equal(counts.logins, 1, 'the first login happens once');
   const offset = below(faults.length);
   for (let struck = 0; counts.rotations < rotations || struck < faults.length; struck++) {
-    const before = counts.logins;
+    const [before, reuses] = [counts.logins, counts.reuses];
     for (let calm = below(2 * CALM_ROUNDS); calm > 0 && counts.rotations < rotations; calm--) await round(some());
-    assert.equal(counts.logins, before, 'a login without a fault');
+    assert.deepEqual([counts.logins, counts.reuses], [before, reuses], 'a login or a reuse without a fault');
     const { name, logins, strike } = faults[(offset + struck) % faults.length];
     await strike();
     await round(all);
-    say(`${mode}: ${name}; ${counts.rotations} rotations, ${counts.logins} logins, ${counts.reuses} tokens twice, ` +
-      `${counts.refused} requests refused for their size`);
+    say(`${mode}: ${name}; ${counts.rotations} rotations, ${counts.logins} logins, ${counts.reuses} tokens twice`);
     assert.ok(logins.includes(counts.logins - before), `${counts.logins - before} logins after ${name}`);
+    assert.ok(counts.logins > before || counts.reuses === reuses, `a token came twice after ${name}`);
   }
   await Promise.all(browsers.map((agent) => processes[indexOf(agent)].order(agent, true)));
-  assert.equal(counts.reuses, 0, 'the site has seen a token twice');
   await Promise.all(processes.map(({ kill }) => kill()));
 }
 

@@ -5,7 +5,7 @@ import { constants } from 'node:os';
 import { spawn } from 'cross-spawn';
 import type { CDPSession, LaunchOptions } from 'playwright-core';
 import { hasCode, invalid } from '../errors.js';
-import { bounded, ignore } from '../sharing/playwright/routes.js';
+import { bounded, ignore } from '../tabs.js';
 import { CdpAddress, START_WAIT_MS, tabsOf } from './cdp-address.js';
 import { type Started, launchOptions, startDebuggable } from './chromium.js';
 import { type KeepOptions, KeptLogin } from './kept-login.js';

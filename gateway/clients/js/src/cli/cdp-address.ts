@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { BrowserContext, CDPSession } from 'playwright-core';
 import { WebSocket, WebSocketServer } from 'ws';
 import { PSPError, members } from '../errors.js';
-import { ignore } from '../sharing/playwright/routes.js';
+import { ignore } from '../tabs.js';
 import { Queue } from '../sharing/queue.js';
 
 const MAX_CONNECTIONS = 128;

@@ -21,7 +21,7 @@ function withCommonOptions(command: Command, defaultSites: string): Command {
   const list = (text: string, earlier: string[] = []) => [...earlier, ...text.split(/[,\s]+/).filter(Boolean)];
   return command
     .option('--sites <sites>', `the sites to save, separated by commas (default: ${defaultSites})`, list)
-    .option('--refresh <glob>', 'the URL of the request that spends a refresh token, such as "**/api/refresh"')
+    .option('--refresh <glob>', 'the URL of a refresh that is not recognized automatically, such as "**/api/session"')
     .option('--browser <path>', 'the browser (default: CHROMIUM, or the installed Chrome, Edge or Chromium)');
 }
 

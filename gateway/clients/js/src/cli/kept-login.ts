@@ -5,10 +5,11 @@ import type { PSP } from '../client.js';
 import { NotLoggedInError, hasCode } from '../errors.js';
 import { identityOf } from '../identity.js';
 import type { SessionApi, Sites, Snapshot } from '../sharing/api.js';
-import { onlySite } from '../sharing/copy.js';
+import { changes } from '../sharing/changes.js';
+import { onlySite } from '../sharing/protocol/copy.js';
 import { checkUseOptions } from '../sharing/options.js';
 import { Lent } from '../sharing/playwright/driver.js';
-import { ignore } from '../sharing/playwright/routes.js';
+import { ignore } from '../tabs.js';
 import { REASONS } from '../sharing/reasons.js';
 import type { Started } from './chromium.js';
 import { throwWithSimilar } from './files/similar.js';
@@ -17,7 +18,8 @@ import { aborted, unlessCancelled } from './signals.js';
 import { parseSites } from './sites.js';
 import { connect, say } from './terminal.js';
 
-const POLL_MS = 2_000;
+/** A page stores a response some time after its request. */
+const SETTLE_MS = 2_000;
 /** A save makes a version, and may open a tab for a moment. So it follows only requests, and not more often. */
 const SAVE_INTERVAL_MS = 15_000;
 const LOGIN_WAIT_SECONDS = 86_400;
@@ -29,9 +31,8 @@ export interface KeepOptions {
   browser?: string;
 }
 
-/** Why a site needs a person. Expired tokens do not count: a page may renew them. */
+/** Why a site needs a person. Expired tokens and an interrupted refresh do not count: a page may still renew them. */
 function problemAt(sites: Sites, site: string): string | undefined {
-  if (sites.anyInGroup(site, ({ refreshState }) => refreshState === 'interrupted')) return REASONS.interrupted;
   const { stored, health, reason } = sites.status(site);
   if (!stored) return REASONS.missing;
   return health === 'needs_login' && reason === 'reported' ? REASONS.reported : undefined;
@@ -81,13 +82,11 @@ export class KeptLogin {
 
   /** Waits until there is no `problem`. Throws it after a day, or when the signal aborts. */
   async awaitLogin(signal: AbortSignal): Promise<void> {
-    const end = performance.now() + LOGIN_WAIT_SECONDS * 1000;
-    while (this.problem) {
-      if (signal.aborted || performance.now() > end) throw this.problem;
-      await sleep(POLL_MS, undefined, { signal }).catch(ignore);
-      const sites = await this.api.inspect().catch(ignore);
-      if (sites && JSON.stringify(sites) !== JSON.stringify(this.snapshot.sites)) this.snapshot = await this.api.load();
-    }
+    if (!this.problem) return;
+    const limit = AbortSignal.timeout(LOGIN_WAIT_SECONDS * 1000);
+    await this.#onChanges(AbortSignal.any([signal, limit]), () => this.problem === undefined);
+    const { problem } = this as KeptLogin;
+    if (problem) throw problem;
   }
 
   /** Logs the browser in, runs work until it ends or the signal aborts, and saves. The work can save earlier. */
@@ -102,6 +101,7 @@ export class KeptLogin {
     const using = this.psp.use(this.api.name, lent, options, async () => {
       begun.abort();
       void this.#follow(lent, ended.signal);
+      void this.#saveAfterRequests(lent, ended.signal);
       const save = async () => lent.agent?.checkpoint();
       await Promise.race([work(save), aborted(signal), closed]).finally(() => ended.abort());
     });
@@ -116,29 +116,56 @@ export class KeptLogin {
       `Run \`npx --no psp-edge login ${name} URL\`.`);
   }
 
-  async #follow({ agent, context }: Lent, signal: AbortSignal): Promise<void> {
-    let [requestedAt, savedAt, version] = [-Infinity, -Infinity, ''];
-    // It may wait behind a refresh that waits for a person, who must still be told.
-    let running: Promise<unknown> | undefined;
-    context.on('request', () => (requestedAt = performance.now()));
-    const warn = ({ message }: Error) => signal.aborted || this.api.warn(`The login is not in step: ${message}`);
-    const synchronize = async (stored: string) => {
-      const renewed = stored === version ? [] : await agent?.takeNewLogins({ addsSites: !this.options.sites });
+  /** Loads the login whenever it has changed, and runs a task, until that returns true or the signal aborts. */
+  async #onChanges(signal: AbortSignal, task: () => boolean): Promise<void> {
+    const events = changes(this.api, () => this.snapshot.sites, signal);
+    while (!(await events.next()).done) {
+      const loading = this.api.load(this.snapshot).catch((error: Error) => void this.#warn(error, signal));
+      this.snapshot = (await loading) ?? this.snapshot;
+      if (!signal.aborted && task()) await events.return();
+    }
+  }
+
+  #warn({ message }: Error, signal: AbortSignal): void {
+    if (!signal.aborted) this.api.warn(`The login is not in step: ${message}`);
+  }
+
+  async #follow({ agent }: Lent, signal: AbortSignal): Promise<void> {
+    const sites = this.sites;
+    const take = async () => {
+      const renewed = await agent?.takeNewLogins({ addsSites: !this.options.sites });
       if (renewed?.length) say(`The browser has the new login of ${renewed.join(', ')}.`);
-      version = stored;
-      const now = performance.now();
-      // A page stores an answer some time after its request.
-      if (requestedAt + POLL_MS <= savedAt || now - savedAt < SAVE_INTERVAL_MS) return;
-      await agent?.checkpoint();
-      savedAt = now;
     };
-    for (; !signal.aborted; await sleep(POLL_MS, undefined, { signal }).catch(ignore)) {
-      const sites = await this.api.inspect().catch((error: Error) => void warn(error));
-      if (!sites || signal.aborted) continue;
-      const problems = this.#problems(sites, this.sites);
+    let generations = '';
+    await this.#onChanges(signal, () => {
+      const stored = this.snapshot.sites;
+      const problems = this.#problems(stored, [...new Set([...sites, ...this.sites])]);
       for (const problem of problems) if (!this.#told.includes(problem)) say(`warning: ${problem}`);
       this.#told = problems;
-      running ??= synchronize(sites.body.version).catch(warn).finally(() => (running = undefined));
+      const present = JSON.stringify(stored.names.map((site) =>
+        [site, stored.status(site).savedGeneration, problemAt(stored, site)]));
+      // It may wait behind a refresh that waits for a person, who must still be told.
+      if (present !== generations) take().catch((error: Error) => this.#warn(error, signal));
+      generations = present;
+      return false;
+    });
+  }
+
+  async #saveAfterRequests({ agent, context }: Lent, signal: AbortSignal): Promise<void> {
+    let wake = ignore as () => void;
+    let requestedAt = -Infinity;
+    context.on('request', () => {
+      requestedAt = performance.now();
+      wake();
+    });
+    signal.addEventListener('abort', () => wake());
+    for (let savedAt = -Infinity; !signal.aborted;) {
+      if (requestedAt + SETTLE_MS <= savedAt) await new Promise<void>((resolve) => (wake = resolve));
+      await sleep(Math.max(SETTLE_MS, savedAt + SAVE_INTERVAL_MS - performance.now()), undefined, { signal })
+        .catch(ignore);
+      if (signal.aborted) return;
+      await agent?.checkpoint().catch((error: Error) => this.#warn(error, signal));
+      savedAt = performance.now();
     }
   }
 }

@@ -20,7 +20,7 @@ export function groupProblem(sites: string[], stored: Sites): string | undefined
   return missing.length > 0 ? `This login's sign-on includes ${missing.join(', ')}: choose that, too.` : undefined;
 }
 
-/** What to say of sites with Device Bound Session Credentials. */
+/** What to say of sites whose login is bound to the device. */
 export function notPortable(sites: string[]): string {
   return `Not portable: ${sites.join(', ')}. The session is bound to this device, so a copy would soon end. ` +
     'Agents must log in there themselves.';

@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { BrowserContext } from 'playwright-core';
 import { framesOf } from '../session-storage.js';
-import { bounded, ignore } from '../sharing/playwright/routes.js';
+import { bounded, ignore } from '../tabs.js';
 import { ask, originOf } from '../tabs.js';
 import type { StorageState } from '../types.js';
 

@@ -8,8 +8,9 @@ import type { PSP } from '../client.js';
 import { PSPError, hasCode } from '../errors.js';
 import { besideOthers } from '../identity.js';
 import type { SessionApi, SiteSave } from '../sharing/api.js';
-import { ignore } from '../sharing/playwright/routes.js';
+import { ignore } from '../tabs.js';
 import { REASONS } from '../sharing/reasons.js';
+import { isSame, withUnvisited } from '../sharing/states.js';
 import type { StorageState } from '../types.js';
 import { exitCodeOf } from './exit-codes.js';
 import { stillWorking } from './login-verdict.js';
@@ -25,6 +26,8 @@ const LOCK_WAIT_SECONDS = { first: 1, later: 300 };
 export interface Pending {
   state: StorageState;
   save: SiteSave;
+  /** The hosts that the login is for, beside those in its state. The stored login of other hosts stays. */
+  visited: string[];
   /** The sites whose stored login may be replaced even if it works. */
   replaces: string[];
   signal?: AbortSignal;
@@ -37,14 +40,16 @@ export function inDoubt(doubt: string): PSPError {
   return new PSPError(`Nothing was saved: ${doubt}. ${advice}`, { code: 'login_unfinished' });
 }
 
-async function write(api: SessionApi, token: string, { state, save, replaces, signal }: Pending): Promise<string> {
-  const stored = await api.load();
+async function write(api: SessionApi, token: string, pending: Pending): Promise<string> {
+  const [stored, { save, visited, replaces, signal }] = [await api.load(), pending];
+  const state = withUnvisited(pending.state, stored.state, visited);
   // This runs under the lock, because its last holder may have logged in.
   const working = stillWorking(save.sites, stored).filter((site) => !replaces.includes(site)).join(', ');
   if (working) throw inDoubt(`the stored login of ${working} may still work, and the new one is unconfirmed`);
   // The earlier login's `ok` must not pass to this one. Only a new window ends `needs_login` with the same credentials.
   const isNewLogin = save.isNewLogin || save.sites.every((site) => stored.sites.status(site).health !== 'needs_login');
-  const hasOthers = stored.sites.names.some((site) => stored.sites.status(site).stored && !save.sites.includes(site));
+  const hasOthers = !isSame(state, pending.state) ||
+    stored.sites.names.some((site) => stored.sites.status(site).stored && !save.sites.includes(site));
   const sent = hasOthers ? besideOthers(state, stored.state) : { state, warnings: [] };
   if (signal?.aborted) throw cancelled();
   const { version, kept } = await api.save(token, sent.state, { ...save, isNewLogin });

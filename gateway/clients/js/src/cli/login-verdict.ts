@@ -2,7 +2,7 @@
 
 import type { Snapshot } from '../sharing/api.js';
 import { EMPTY_STATE, isEmpty, isSame } from '../sharing/states.js';
-import { credentialNames } from '../sharing/tokens.js';
+import { credentialNames } from '../sharing/credentials.js';
 import { only } from './login-choice.js';
 import type { Found } from './login-window.js';
 

@@ -7,10 +7,12 @@ import { readStorage } from '../browser.js';
 import { PSPError, invalid } from '../errors.js';
 import { readIdentity } from '../identity.js';
 import { type Reading, mirror } from '../session-storage.js';
-import { bounded, ignore, unload } from '../sharing/playwright/routes.js';
-import { Traffic } from '../sharing/playwright/traffic.js';
+import { framesWithoutToken, hasPortableKey } from '../sharing/credentials.js';
+import { storageOfFrames, visitsOf } from '../sharing/playwright/callbacks.js';
+import { Traffic, frameOf } from '../sharing/playwright/traffic.js';
 import { redacted } from '../sharing/reasons.js';
-import { withPage } from '../tabs.js';
+import { EMPTY_STATE, hostOf } from '../sharing/states.js';
+import { bounded, ignore, unload, withPage } from '../tabs.js';
 import type { StorageState } from '../types.js';
 import { lastTabClosed, startPrivate } from './chromium.js';
 import { LastKnown } from './login-last-known.js';
@@ -43,8 +45,12 @@ if (self === top) {
 
 /** What a browser had, of all of its sites. */
 export interface Found extends Reading {
-  /** The sites with Device Bound Session Credentials. */
+  /** The sites with Device Bound Session Credentials, or with tokens for a key that cannot be exported. */
   bound: string[];
+  /** The hosts that a new window has sent requests to. The stored login of other hosts stays. */
+  requested?: string[];
+  /** The origins of inner frames that have a token, and whether a tab has shown their site, too. */
+  framed?: { origin: string; wasShown: boolean }[];
   /** Whether a page has shown `until`, and the whole login was read. */
   isConfirmed?: boolean;
   /** Why this may not be a whole login. */
@@ -143,6 +149,11 @@ async function observe(context: BrowserContext, url: string, options: WindowOpti
   const secrets = await watchSecretFields(context);
   const [traffic, known, page] = [new Traffic(context), new LastKnown(context), await context.newPage()];
   const closed = lastTabClosed(context);
+  const [visited, requested, proving] = [visitsOf(context), new Set<string>(), new Set<string>()];
+  context.on('request', (request) => {
+    if (['document', 'fetch', 'xhr'].includes(request.resourceType())) requested.add(hostOf(request.url()));
+    if ('dpop' in request.headers()) proving.add(siteAt(frameOf(request)?.url() ?? request.url()));
+  });
   await page.locator(options.until ?? 'html').count().catch(() => {
     throw invalid(`The selector "${options.until}" is invalid: use CSS, or a text as in "text=Sign out".`);
   });
@@ -162,19 +173,23 @@ async function observe(context: BrowserContext, url: string, options: WindowOpti
   await traffic.rest(QUIET_MS);
   await known.look();
   const window = { ...secrets(), first: first?.state };
+  const framed = framesWithoutToken(await storageOfFrames(context), EMPTY_STATE)
+    .map((origin) => ({ origin, wasShown: visited.map(siteAt).includes(siteAt(origin)) }));
   // A page that goes on running could spend the token that is saved.
   context.on('dialog', (dialog) => void dialog.accept().catch(ignore));
   await Promise.all(context.pages().map(unload));
   const reading = await readStorage({ context }, [], STEP_TIMEOUT_MS).catch(ignore);
-  const bound = await boundSites(context);
+  const unusable = reading && hasPortableKey(reading.state) ? [] : proving;
+  const bound = [...new Set([...(await boundSites(context)), ...unusable])];
   if (!reading) {
     const cause = context.browser()?.isConnected() ? 'the storage could not be read' : 'the browser has ended early';
     const doubt = `${cause}, so the login may lack its last changes and its IndexedDB, or be bound to this device`;
     const state = known.over((await options.stored()).state);
-    return { state: { ...state, browserContext }, seen: [], warnings: [], bound, doubt };
+    return { state: { ...state, browserContext }, seen: [], warnings: [], bound, doubt, requested: [...requested] };
   }
   const doubt = until && !isShown ? `the window was closed before it showed ${described(until)}` : undefined;
-  return { ...reading, state: { ...reading.state, browserContext }, bound, doubt, window, isConfirmed: isShown };
+  const state = { ...reading.state, browserContext };
+  return { ...reading, state, bound, doubt, window, isConfirmed: isShown, framed, requested: [...requested] };
 }
 
 /** Opens a window, waits for the person, and ends the browser. */

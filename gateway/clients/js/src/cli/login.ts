@@ -6,8 +6,9 @@ import { PSPError, invalid, members } from '../errors.js';
 import { lostOnCapture } from '../losses.js';
 import { keepingUnseen } from '../session-storage.js';
 import { checkUseOptions } from '../sharing/options.js';
-import { ignore } from '../sharing/playwright/routes.js';
-import { hasRefreshToken } from '../sharing/tokens.js';
+import { ignore } from '../tabs.js';
+import { hasRefreshToken } from '../sharing/credentials.js';
+import { hostOf } from '../sharing/states.js';
 import type { StorageState } from '../types.js';
 import { launchOptions } from './chromium.js';
 import { askForSites, askToReplace, groupProblem, notPortable, only, savable } from './login-choice.js';
@@ -115,6 +116,10 @@ export async function logInByHand(
     found = await unlessCancelled(copyRunning(options.fromCdp, given, stored.state, until), signal);
   } else found = await fromWindow(start, { launch, stored: latest, until, isInteractive, signal, tell });
 
+  // A site that only a frame has shown cannot have another login of the person.
+  const joined = (found.framed ?? []).filter(({ wasShown }) => !wasShown && !named).map(({ origin }) => siteAt(origin))
+    .filter((site) => !stored.sites.status(site).stored);
+  chosen = [...new Set([...chosen, ...joined])];
   const present = sitesOf(found.state);
   const doubt = doubtOf(found, chosen);
   const hasChosen = chosen.some((site) => present.includes(site));
@@ -124,13 +129,18 @@ export async function logInByHand(
   else if (doubt && !hasChosen) throw inDoubt(doubt);
   const others = present.filter((site) => !chosen.includes(site));
   if (opensWindow && others.length > 0) tell(`Left out: ${others.join(', ')}. If the login needs one, use --sites.`);
+  for (const { origin } of (found.framed ?? []).filter((it) => others.includes(siteAt(it.origin)))) {
+    tell(`A frame of ${origin} has a token. If the login needs it, it is not portable without that site.`);
+  }
 
   const sites = savable(found, chosen, stored.sites);
   const state = only(found.state, sites);
+  const group = joined.some((site) => sites.includes(site)) && sites.length > 1 ? sites : undefined;
   // A running browser may have the very token that an interrupted refresh has spent.
-  const save = { sites, refresh, isNewLogin: opensWindow };
+  const save = { sites, refresh, group, isNewLogin: opensWindow };
   // The command with the file is the person's answer to a refusal.
-  const pending = { state, save, signal, tell, replaces: found.isConfirmed || isFile ? sites : [] };
+  const visited = found.requested ?? [start, ...(options.sites ?? [])].map(hostOf);
+  const pending = { state, save, visited, signal, tell, replaces: found.isConfirmed || isFile ? sites : [] };
   if (doubt && !asks) {
     const error = inDoubt(doubt);
     await rescue(name, pending, error).catch(ignore);
@@ -157,9 +167,6 @@ export async function logInByHand(
   warnings.push(...warningsOf(found, chosen, unsaved));
   if (hasRefreshToken(state) && options.fromCdp !== undefined) {
     warnings.push('The browser keeps the same refresh token. If that works only once, close the site there for good.');
-  }
-  if (hasRefreshToken(state) && !refresh && sites.every((site) => stored.sites.status(site).refresh.length === 0)) {
-    warnings.push('The login has a refresh token. If that works only once, give agents its request as `refresh`.');
   }
   return { sites, unsaved, version, warnings };
 }

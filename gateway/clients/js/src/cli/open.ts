@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import type { Download } from 'playwright-core';
 import { invalid } from '../errors.js';
-import { ignore } from '../sharing/playwright/routes.js';
+import { ignore } from '../tabs.js';
 import { redacted } from '../sharing/reasons.js';
 import { lastTabClosed, launchOptions, startPrivate } from './chromium.js';
 import { type KeepOptions, KeptLogin } from './kept-login.js';

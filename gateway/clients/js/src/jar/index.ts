@@ -8,7 +8,7 @@ import { hostOf, siteOf } from '../sharing/states.js';
 import type { Cookie, CookieJar, JarSaved, StorageState } from '../types.js';
 import { type Cookies, cookiesFor, isFirstParty, keyOf } from './cookies.js';
 import { fetchWith } from './fetch.js';
-import { checkRefresh, isBehind } from './refreshes.js';
+import { checkRefresh, isBehind, rotationWarning } from './refreshes.js';
 
 type Locked = (work: (token: string) => Promise<JarSaved>) => Promise<JarSaved>;
 
@@ -62,7 +62,11 @@ export async function openJar(api: SessionApi, locked: Locked, heldToken: () => 
   return {
     fetch(input, init) {
       const { browserContext } = base.state as { browserContext?: { userAgent?: unknown } };
-      const check = (url: URL) => { checkRefresh(api.name, base.sites, url, isAlone()); };
+      const check = (url: URL) => {
+        checkRefresh(api.name, base.sites, url, isAlone());
+        const warning = isAlone() ? undefined : rotationWarning(base.sites, url);
+        if (warning) api.warn(warning);
+      };
       return fetchWith({ cookies, userAgent: browserContext?.userAgent, check }, input, init);
     },
     cookies(url) {

@@ -3,10 +3,18 @@
 import { invalid } from '../errors.js';
 import type { Sites } from '../sharing/api.js';
 import { matches } from '../sharing/patterns.js';
+import { siteOf } from '../sharing/states.js';
 
 /** Whether a refresh has begun whose result the stored login lacks. */
 export function isBehind(sites: Sites, site: string): boolean {
   return sites.anyInGroup(site, (it) => it.refreshState !== 'idle' || it.savedGeneration < it.generation);
+}
+
+/** The warning for a request whose cookie is known to rotate, so that the jar would spend it for all agents. */
+export function rotationWarning(sites: Sites, url: URL): string | undefined {
+  const site = siteOf(url.hostname, sites.names);
+  if (sites.status(site).rotating.length === 0) return undefined;
+  return `${site} rotates its cookies, so a jar can log other agents out. Open, use and save the jar inside \`lock\`.`;
 }
 
 /** Refuses a request that matches a stored pattern, unless the jar has had the lock since its load. */

@@ -7,7 +7,7 @@ import { lostOnRestore } from '../losses.js';
 import type { Answer, Request, Transport } from '../transport.js';
 import type { StorageState } from '../types.js';
 import { WHOLE, withoutIgnored } from '../whole.js';
-import type { SiteAnswer, StoredAnswer } from './answers.js';
+import type { SiteAnswer, StoredAnswer } from './protocol/answers.js';
 import { EMPTY_STATE } from './states.js';
 import type { Health, Report } from './types.js';
 
@@ -15,6 +15,8 @@ import type { Health, Report } from './types.js';
 const PATIENCE_MS = 60_000;
 const PAUSE_MS = 500;
 const MAX_LOADS = 3;
+/** The server counts a call with this header as coordination, not as one of the tenant's daily calls. */
+export const ROTATION = { Prefer: 'rotation' };
 const PASSING = new Set([429, 500, 502, 503, 504]);
 
 /** The version of a free name. */
@@ -31,11 +33,14 @@ export interface SiteStatus {
   isLastGood?: boolean;
   refresh: string[];
   group: string[];
+  /** The names of the cookies that were seen to rotate on ordinary requests, and of those that were seen to stay. */
+  rotating: string[];
+  steady: string[];
 }
 
 const UNKNOWN_SITE: SiteStatus = {
   stored: false, generation: 0, savedGeneration: 0, refreshState: 'idle', health: 'unknown', reason: 'none',
-  refresh: [], group: [],
+  refresh: [], group: [], rotating: [], steady: [],
 };
 
 interface SitesBody {
@@ -88,8 +93,39 @@ export interface SiteSave {
   keepsOnConflict?: boolean;
   /** The state comes from `login`, so it ends an interruption even with the stored credentials. */
   isNewLogin?: boolean;
+  /** It changes only credentials. */
+  isRotation?: boolean;
+  /** Asks the server to release the lock afterwards. */
+  releases?: boolean;
   refresh?: string;
   group?: string[];
+}
+
+/** The result of a save by site. */
+export interface SiteSaved {
+  version: string;
+  /** The sites that stay as they were stored. */
+  kept: string[];
+  isReleased: boolean;
+}
+
+/** A request for the lock. */
+export interface LockRequest {
+  ttlSeconds: number;
+  waitSeconds: number;
+  holder: string;
+  /** Makes it a turn, which plain saves wait for. It is the version that the caller has. */
+  since?: string;
+}
+
+/** A granted lock. An older server tells only the token. */
+export interface Granted {
+  token: string;
+  /** For a turn: the sites, and the state unless the caller has it. */
+  sites?: Sites;
+  state?: StorageState;
+  /** Why an earlier holder's login has failed, and when at the latest, as a time of `performance`. */
+  failure?: { message: string; at: number };
 }
 
 /** What the sessions of one client have in common. */
@@ -102,8 +138,8 @@ export interface Connection {
 /** One session: by its name, or by `id` once that is set. */
 export class SessionApi {
   id?: string;
-  /** Called before a site is noted as refreshing. */
-  onNote?: (site: string) => void;
+  /** Aborts when the caller has given up. */
+  signal?: AbortSignal;
   readonly #warned = new Set<string>();
   #hasAnswered = false;
 
@@ -125,16 +161,19 @@ export class SessionApi {
     }
   }
 
-  /** Loads the login. A free name has an empty one. */
-  async load(): Promise<Snapshot> {
+  /** Loads the login. A free name has an empty one. An agent that has an `earlier` one only keeps in step. */
+  async load(earlier?: Snapshot): Promise<Snapshot> {
     for (let attempt = 1; ; attempt++) {
       let sites = await this.inspect();
       if (!sites.body.id) return { state: EMPTY_STATE, version: NO_VERSION, sites, warnings: [] };
       if (sites.body.encrypted) {
         throw invalid(`Session "${this.name}" is encrypted by its client, so its sites are hidden: use \`lock\`.`);
       }
-      const query = { format: 'playwright', version: this.connection.playwrightVersion(), ...WHOLE };
-      const answer = await this.#send({ method: 'GET', id: sites.body.id, query, usesCache: true });
+      if (sites.body.id === earlier?.sites.body.id && sites.body.version === earlier.version) {
+        return { ...earlier, sites };
+      }
+      const [query, headers] = [this.#format, earlier && ROTATION];
+      const answer = await this.#send({ method: 'GET', id: sites.body.id, query, headers, usesCache: true });
       const version = this.#versionIn(answer);
       if (version !== sites.body.version) {
         if (attempt < MAX_LOADS) continue;
@@ -147,15 +186,8 @@ export class SessionApi {
     }
   }
 
-  /** Loads the state without its sites. It does not wait for a cluster that fails. */
-  async loadState(): Promise<StorageState> {
-    const query = { format: 'playwright', version: this.connection.playwrightVersion(), ...WHOLE };
-    const answer = await this.#send({ method: 'GET', query, usesCache: true, failsFast: true }, 0);
-    return { ...EMPTY_STATE, ...members(answer.text) };
-  }
-
   /** Saves some sites of a state. */
-  async save(token: string, state: StorageState, save: SiteSave): Promise<{ version: string; kept: string[] }> {
+  async save(token: string, state: StorageState, save: SiteSave): Promise<SiteSaved> {
     // Without `sites`, the save would replace all of them.
     if (save.sites.length === 0) {
       throw invalid('This state has no site to save: give each cookie a domain, and each origin a host.');
@@ -170,30 +202,35 @@ export class SessionApi {
       group: save.group?.join() ?? '',
     };
     const query = Object.fromEntries(Object.entries(parameters).filter(([, value]) => value));
-    const headers = { Prefer: save.isNewLogin ? 'return=minimal, new-login' : 'return=minimal' };
+    const wishes = [save.isNewLogin && 'new-login', save.isRotation && 'rotation', save.releases && 'release'];
+    const headers = { Prefer: ['return=minimal', ...wishes.filter(Boolean)].join(', ') };
     const answer = await this.#send({ method: 'PUT', query, headers, token, json: state });
     const { kept = [], warnings = [] } = members(answer.text) as { kept?: string[]; warnings?: string[] };
     for (const warning of warnings) this.warn(warning);
-    return { version: this.#versionIn(answer), kept };
+    const isReleased = /\brelease\b/.test(answer.headers.get('preference-applied') ?? '');
+    return { version: this.#versionIn(answer), kept, isReleased };
   }
 
-  /** Returns the token. Calls with one `ticket` keep their place in the queue. */
-  async acquire(ticket: string, json: { ttlSeconds: number; waitSeconds: number; holder: string }): Promise<string> {
-    const answer = await this.#send({ method: 'POST', path: '/lock', idempotencyKey: ticket, json });
-    const { token } = members(answer.text);
+  /** Calls with one `ticket` keep their place in the queue. */
+  async acquire(ticket: string, { since, ...json }: LockRequest): Promise<Granted> {
+    const turn = since === undefined ? {} : { query: { since, ...this.#format }, headers: { Prefer: 'turn' } };
+    const answer = await this.#send({ method: 'POST', path: '/lock', idempotencyKey: ticket, json, ...turn });
+    const { token, sites, state, failure } = members(answer.text) as GrantedBody;
     if (typeof token !== 'string') throw unexpected(answer.node, answer.status);
-    return token;
+    const failed = failure && { message: failure.message, at: performance.now() - failure.ageSeconds * 1000 };
+    return { token, failure: failed, sites: sites && new Sites(sites), state: state && { ...EMPTY_STATE, ...state } };
   }
 
   async renew(token: string, ttlSeconds: number): Promise<void> {
     await this.#send({ method: 'PUT', path: '/lock', token, json: { ttlSeconds } }, 0);
   }
 
-  async release(token: string): Promise<void> {
-    await this.#send({ method: 'DELETE', path: '/lock', token }, 0);
+  /** The next holders are told of a `failure`. */
+  async release(token: string, failure?: string): Promise<void> {
+    await this.#send({ method: 'DELETE', path: '/lock', token, query: failure ? { failure } : {} }, 0);
   }
 
-  configure(site: string, lists: { refresh?: string[]; group?: string[] }): Promise<Sites> {
+  configure(site: string, lists: { [list in 'refresh' | 'group' | 'rotating' | 'steady']?: string[] }) {
     return this.#sites({ method: 'PATCH', path: '/sites', json: { site, ...lists } });
   }
 
@@ -212,7 +249,6 @@ export class SessionApi {
   }
 
   beginRefresh(token: string, site: string, generation: number): Promise<Sites> {
-    this.onNote?.(site);
     return this.#sites({ method: 'POST', path: '/refresh', token, json: { site, generation } });
   }
 
@@ -222,6 +258,18 @@ export class SessionApi {
 
   cancelRefresh(token: string, site: string): Promise<Sites> {
     return this.#sites({ method: 'DELETE', path: '/refresh', token, query: { site } });
+  }
+
+  /** Ends the interruption of a refresh, so that its token gets one more try. An older server leaves it. */
+  async resume(token: string, site: string): Promise<void> {
+    await this.#sites({ method: 'DELETE', path: '/refresh', token, query: { site, interrupted: 'true' } })
+      .catch((error: unknown) => {
+        if (!hasCode(error, 'refresh_interrupted')) throw error;
+      });
+  }
+
+  get #format() {
+    return { format: 'playwright', version: this.connection.playwrightVersion(), ...WHOLE };
   }
 
   #versionIn(answer: Answer): string {
@@ -273,5 +321,7 @@ export class SessionApi {
   }
 }
 
+type GrantedBody = Pick<Granted, 'token' | 'state'> &
+  { sites?: SitesBody; failure?: { message: string; ageSeconds: number } };
 type Call = Omit<Request, 'name' | 'body'> & { token?: string; json?: object };
 const JSON_TYPE = { 'Content-Type': 'application/json' };

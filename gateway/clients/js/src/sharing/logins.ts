@@ -1,16 +1,24 @@
 // Gets an agent a login that works: it runs `login` under the lock, or reports and waits for another agent's.
 
-import { setTimeout as sleep } from 'node:timers/promises';
+import { PSPError, hasCode } from '../errors.js';
 import { besideOthers } from '../identity.js';
 import { similarNames } from '../similar.js';
-import type { SessionApi, Snapshot } from './api.js';
-import { type WorkingCopy, onlySite } from './copy.js';
+import { ignore } from '../tabs.js';
+import type { Granted, SessionApi, Snapshot } from './api.js';
+import { changes } from './changes.js';
+import { credentialsOf, framesWithoutToken, hasPortableKey } from './credentials.js';
 import type { Driver, NewLogin } from './driver.js';
-import type { Lock } from './lock.js';
-import { ADVICE, REASONS, checkedAt, notLoggedIn } from './reasons.js';
-import { hostOf, isEmpty, sitesIn, supersedes } from './states.js';
+import type { Held, Lock } from './lock.js';
+import { matches } from './patterns.js';
+import { type WorkingCopy, onlySite } from './protocol/copy.js';
+import { ADVICE, REASONS, checkedAt, inFrame, notLoggedIn } from './reasons.js';
+import { EMPTY_STATE, hostOf, isEmpty, isSame, partOf, sitesIn, supersedes, withUnvisited } from './states.js';
+import type { Updates } from './updates.js';
 
-const POLL_MS = 1_000;
+/** A failure seems later than it was, by the time that the server's response has taken. */
+const FAILURE_MARGIN_MS = 250;
+/** The server takes 512 bytes. */
+const MAX_FAILURE_CHARACTERS = 400;
 
 /** The options of `use`, as the protocol needs them. Sites are given by hosts. */
 export interface Settings {
@@ -33,6 +41,9 @@ export interface Settings {
 export interface Parts {
   api: SessionApi;
   lock: Lock;
+  /** The lock for the turns of the context's requests. */
+  turnLock: Lock;
+  updates: Updates;
   copy: WorkingCopy;
   driver: Driver;
   settings: Settings;
@@ -43,9 +54,10 @@ export class Logins {
   count = 0;
   /** Whether the user's `login` is running. */
   isRunning = false;
-  /** Whether the user's `check` is running. */
-  isChecking = false;
   readonly #parts: Parts;
+  readonly #begunAt = performance.now();
+  /** The `count` at the last report of a good version. */
+  #checkedCount = 0;
   #namedHost?: string;
   #guessedSite?: string;
 
@@ -77,12 +89,30 @@ export class Logins {
   }
 
   /** Loads the session, and learns the sites of the hosts in the options. */
-  async load(): Promise<Snapshot> {
-    const { copy, settings } = this.#parts;
-    const snapshot = await copy.load();
-    for (const host of [this.#namedHost ?? '', ...(settings.sites ?? []), ...settings.group]) await copy.resolve(host);
+  async load(granted?: Granted): Promise<Snapshot> {
+    const { updates, settings } = this.#parts;
+    const snapshot = await updates.sync(granted);
+    for (const host of [this.#namedHost ?? '', ...(settings.sites ?? []), ...settings.group]) {
+      await updates.resolve(host);
+    }
     this.#guessedSite ??= onlySite(snapshot);
     return snapshot;
+  }
+
+  /** Loads the session. The token of a refresh that was interrupted gets one more try before a person is called. */
+  async loadResumed(): Promise<Snapshot> {
+    const { api, lock } = this.#parts;
+    const interrupted = ({ sites }: Snapshot) =>
+      sites.names.filter((it) => sites.status(it).refreshState === 'interrupted');
+    const snapshot = await this.load();
+    if (interrupted(snapshot).length === 0) return snapshot;
+    return lock.hold(async ({ token }) => {
+      for (const site of interrupted(await this.load())) await api.resume(token, site);
+      return this.load();
+    }).catch((error: unknown) => {
+      if (hasCode(error, 'forbidden')) return snapshot;
+      throw error;
+    });
   }
 
   /** Why a snapshot is not worth a try. With `check`, the page decides over reports and expiry times. */
@@ -104,10 +134,7 @@ export class Logins {
     const { copy, driver, settings } = this.#parts;
     if (!settings.hasCheck) return undefined;
     const start = performance.now();
-    this.isChecking = true;
-    const { isLoggedIn, host, url } = await driver.check(this.#guessPage(copy.baseline)).finally(() => {
-      this.isChecking = false;
-    });
+    const { isLoggedIn, host, url } = await driver.check(this.#guessPage(copy.base));
     this.#namedHost ??= host;
     const seconds = Math.round((performance.now() - start) / 1000);
     return isLoggedIn ? undefined : `${REASONS.check} for ${seconds} s ${checkedAt(url)}`;
@@ -121,24 +148,44 @@ export class Logins {
   }
 
   /** Runs `login`, and saves it in the place of the one that has failed. The caller holds the lock. */
-  async logIn(token: string, failed: Snapshot, site = this.home): Promise<void> {
-    const { api, copy, driver, settings } = this.#parts;
-    const refuse = (reason: string) => notLoggedIn(api.name, site, reason, ADVICE.mendLogin);
-    let login: NewLogin | { failedAt: string };
+  async logIn(held: Held, failed: Snapshot, site = this.home): Promise<void> {
+    const { api } = this.#parts;
+    // Many attempts with a wrong password could lock the account.
+    if (held.failure && held.failure.at > this.#begunAt + FAILURE_MARGIN_MS) {
+      throw notLoggedIn(api.name, site, `${REASONS.otherFailed}: ${held.failure.message}`, ADVICE.mendLogin);
+    }
     this.isRunning = true;
     try {
-      login = await driver.logIn(this.#guessPage(failed.state), this.patterns, failed.state);
-      if ('failedAt' in login) throw refuse(`${REASONS.loginFailed} ${checkedAt(login.failedAt)}`);
+      await this.#logIn(held.token, failed, site);
     } catch (error) {
+      // The message of the user's own error may quote a password.
+      const text = error instanceof PSPError
+        ? error.message.replace(/^Session "[^"]*"[^:]*: |\. .*/gs, '')
+        : `\`login\` threw ${error instanceof Error ? error.name : 'an error'}`;
+      if (!api.signal?.aborted) held.ownFailure = text.replace(/[^ -~]/g, '').slice(0, MAX_FAILURE_CHARACTERS);
       // The user needs the error of the login more than that of the report.
-      await this.report('needs_login', failed.version, site).catch(() => undefined);
+      await this.report('needs_login', failed.version, site).catch(ignore);
       throw error;
     } finally {
       this.isRunning = false;
     }
-    const { state, visited, refreshed } = login;
+  }
+
+  async #logIn(token: string, failed: Snapshot, site: string | undefined): Promise<void> {
+    const { api, copy, driver, settings } = this.#parts;
+    const refuse = (reason: string) => notLoggedIn(api.name, site, reason, ADVICE.mendLogin);
+    const login = await driver.logIn(this.#guessPage(failed.state), failed.state);
+    if ('failedAt' in login) throw refuse(`${REASONS.loginFailed} ${checkedAt(login.failedAt)}`);
+    const { state, visited, requested } = login;
+    if (login.usesProofs && !hasPortableKey(state)) {
+      throw new PSPError(`Session "${api.name}": ${REASONS.notPortable}. ${ADVICE.ownLogin}`, { code: 'not_portable' });
+    }
     this.#namedHost ??= this.#guessedSite ?? visited[0];
-    const joined = refreshed.length > 0 ? [...refreshed, ...visited.slice(0, 1)] : [];
+    const refreshed = requested.filter((url) => this.patterns.some((pattern) => matches(pattern, url))).map(hostOf);
+    // A page without a credential of its own may have its login in another site's frame.
+    const isBare = credentialsOf(copy.part(state, copy.siteOf(visited[0] ?? ''))).length === 0;
+    const others = [...refreshed, ...(isBare ? framesWithoutToken(login.framed, EMPTY_STATE).map(hostOf) : [])];
+    const joined = others.length > 0 ? [...others, ...visited.slice(0, 1)] : [];
     const group = [...new Set([...settings.group, ...joined].map((host) => copy.siteOf(host)))];
     const sites = copy.sites.withGroups([...this.#sitesOf(login, failed, site), ...group]);
     // For a free name, only the server knows that www.shop.example has the cookies of shop.example.
@@ -147,10 +194,12 @@ export class Logins {
       throw refuse(REASONS.loginEmpty + (settings.sites ? ` (\`sites\` is ${settings.sites.join(', ')})` : ''));
     }
     const save = { sites, refresh: settings.refresh, group: group.length > 1 ? group : undefined, isNewLogin: true };
-    const isAlone = sitesIn(failed.state, copy.known).every((it) => sites.includes(it));
-    const whole = isAlone ? { state, warnings: [] } : besideOthers(state, failed.state);
+    const joint = withUnvisited(state, failed.state, requested.map(hostOf));
+    const isAlone = sitesIn(failed.state, copy.known).every((it) => sites.includes(it)) && isSame(joint, state);
+    const whole = isAlone ? { state, warnings: [] } : besideOthers(joint, failed.state);
     if ((await api.save(token, whole.state, save)).kept.length > 0) throw refuse(REASONS.loginSpent);
     for (const warning of whole.warnings) api.warn(warning);
+    for (const origin of framesWithoutToken(login.framed, partOf(state, copy.within(sites)))) api.warn(inFrame(origin));
     if (!settings.hasCheck) api.warn('The result of `login` was saved unverified. Pass `check` to verify it.');
     this.count++;
   }
@@ -166,15 +215,37 @@ export class Logins {
     if (stored && !isKnown) copy.sites = await api.report({ site, status, version });
   }
 
-  /** Waits until the session has another login than one that has failed. Throws at `end`, a time of `performance`. */
-  async awaitOther(failed: Snapshot, reason: string, end: () => number, site = this.home): Promise<void> {
+  /** Whether the agent has logged in since it last marked a version as good. */
+  get isUnchecked(): boolean {
+    return this.#parts.settings.hasCheck && this.count > this.#checkedCount;
+  }
+
+  /** Marks the version on which `check` has passed, for a rollback to `last-good`. A failure does not fail the work. */
+  async reportGood(): Promise<void> {
+    const { api, copy, settings } = this.#parts;
+    if (!settings.hasCheck || this.home === undefined) return;
+    this.#checkedCount = this.count;
+    const version = copy.versionOf(this.home);
+    await this.report('ok', version).catch((error: unknown) => {
+      if (!(error instanceof PSPError)) throw error;
+      // A key that may only read cannot report.
+      if (error.code !== 'forbidden') api.warn(`Version ${version} was not marked as good. ${error.message}`);
+    });
+  }
+
+  /** Waits until the session has another login than one that has failed. Throws when the signal aborts. */
+  async awaitOther(failed: Snapshot, reason: string, signal: AbortSignal, site = this.home): Promise<void> {
     const { api, copy } = this.#parts;
     const isDown = () => site !== undefined && copy.sites.anyInGroup(site, ({ health }) => health === 'needs_login');
     const wasDown = isDown();
-    while (performance.now() < end()) {
-      await sleep(Math.min(POLL_MS, end() - performance.now()));
-      const { id, version } = (await copy.inspect()).body;
-      if (id !== failed.sites.body.id || version !== failed.version || (wasDown && !isDown())) return;
+    const wait = changes(api, () => copy.sites, AbortSignal.any([signal, api.signal ?? signal]));
+    try {
+      while (!(await wait.next()).done) {
+        const { id, version } = (await this.load()).sites.body;
+        if (id !== failed.sites.body.id || version !== failed.version || (wasDown && !isDown())) return;
+      }
+    } finally {
+      await wait.return();
     }
     const similar = failed.sites.body.id ? '' : await similarNames(api.connection.transport, api.name);
     const create = reason === REASONS.missing && this.#parts.settings.isUnverified ? ` ${ADVICE.create}` : '';

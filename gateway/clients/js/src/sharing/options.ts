@@ -1,6 +1,7 @@
 // Checks arguments before anything is sent. A misspelled option would otherwise turn a protection off in silence.
 
 import { invalid } from '../errors.js';
+import type { Settings } from './logins.js';
 import { compile } from './patterns.js';
 import { hostOf } from './states.js';
 import type { UseOptions } from './types.js';
@@ -57,4 +58,23 @@ export function checkUseOptions(options: UseOptions<never>): void {
   if (options.context && 'storageState' in options.context) {
     throw invalid('`context` must not have a storageState: the session is the state. Save yours under the name first.');
   }
+}
+
+/** What the engine needs to know of checked options. The callbacks stay with the driver. */
+export function settingsOf(
+  { sites, group, refresh, url, create = false, exclusive = false, waitForLogin = 0 }: UseOptions<never>,
+  { hasCheck, hasLogin, isLent }: { hasCheck: boolean; hasLogin: boolean; isLent: boolean },
+): Settings {
+  return {
+    sites: sites && hostsIn('sites', sites),
+    group: group ? hostsIn('group', group) : [],
+    refresh,
+    host: url && hostOf(url),
+    hasCheck,
+    hasLogin,
+    mayStartEmpty: create,
+    isUnverified: !hasCheck && !hasLogin && waitForLogin === 0 && !isLent,
+    isExclusive: exclusive,
+    waitForLogin,
+  };
 }

@@ -1,4 +1,4 @@
-// Tells refresh requests from others. A pattern is a glob as in Playwright: `**`, `*`, `{a,b}`, and `\` to escape.
+// Matches the option `refresh`. A pattern is a glob as in Playwright: `**`, `*`, `{a,b}`, and `\` to escape.
 
 /** The expression for a glob; none if its braces do not match. */
 export function compile(pattern: string): RegExp | undefined {
@@ -33,10 +33,4 @@ export function endpointOf(url: string): string {
 export function matches(pattern: string, url: string): boolean {
   const expression = compile(pattern);
   return expression !== undefined && (expression.test(url) || expression.test(endpointOf(url)));
-}
-
-/** A wildcard of Chromium that matches at least the URLs of a pattern: its longest plain part after the origin. */
-export function wildcardOf(pattern: string): string {
-  const parts = pattern.replace(/^https?:\/\/[^/*{]+|\{.*\}/g, '*').split(/\*+\/?|[?\\]/);
-  return `*${parts.sort((a, b) => b.length - a.length)[0]}*`;
 }

@@ -5,17 +5,16 @@ import { NotLoggedInError } from '../errors.js';
 export const REASONS = {
   missing: 'no login is stored',
   check: '`check` returned false',
-  turnedAway: 'the site was out of reach for a refresh, or answered it with status 429',
+  turnedAway: 'the site was out of reach for a refresh, or could not serve it',
   reported: 'an agent has reported that the login no longer works, or a logout was saved',
   end: 'its cookies and tokens have expired',
   interrupted: 'a refresh ended without a stored answer, so its token may be spent',
   unsaved: 'the stored login lacks the newest answer to a refresh, so its token is spent',
-  repeated: 'a page repeats a hidden `token` that a refresh may have spent, so it cannot be sent. ' +
-    'If that token never changes, omit `refresh`, and clear the stored pattern ' +
-    'by PATCH /api/v2/sessions/{id}/sites with `"refresh": []`',
-  unanswered: 'the site did not answer the refresh request, so its token may be spent',
+  failedTwice: 'the refresh callback has failed again, so its token may be spent. The next call tries once more',
+  notPortable: 'the login is not portable, because its tokens are bound to a key that cannot be exported (DPoP)',
   refused: (status: number) => `the site answered the refresh request with status ${status}`,
   loginFailed: '`check` returned false after `login`, so nothing was saved',
+  otherFailed: 'the `login` of another agent has just failed, so it was not tried again',
   loginEmpty: '`login` left no cookies or storage for these sites, so nothing was saved',
   loginSpent: 'the new state has credentials that an earlier refresh has spent, so it was not saved',
   notRestored: 'the login does not work after a restore',
@@ -26,7 +25,7 @@ export const ADVICE = {
   wait: 'Pass `login` for this site, or log in and save the session again. `waitForLogin` waits for that.',
   create: 'If the work logs in itself, pass `create`.',
   verify: 'Pass `login` or `check` to prevent that.',
-  takeTurns: 'To be safe, use `exclusive` in every agent.',
+  ownLogin: 'Each agent must log in by itself, outside `use`.',
   keepAll: 'To keep the changes of all agents, use `exclusive` in each.',
   goBack: 'If it was deleted, `undelete` it before a new login takes its name. ' +
     'After a logged-out save, `rollback` to `last-good`.',
@@ -39,10 +38,16 @@ export function redacted(url: string): string {
   return url.replace(/(?<=\/\/)[^/?#]*@/, '').replace(/[;?#].*/s, '');
 }
 
-/** The warning for a refresh that found no connection. The page sees only that its request has failed. */
-export function notSent(url: string, cause: string): string {
-  return `A refresh was not sent: Playwright cannot reach ${redacted(url)} (${cause}). If the browser can, give ` +
-    'Playwright the same `proxy`, hosts or NODE_EXTRA_CA_CERTS, or use `exclusive` without `refresh`.';
+/** The warning for a request that a restore has ended. */
+export function notSent({ method, url }: { method: string; url: string }): string {
+  return `The request ${method} ${redacted(url)} was not sent: another agent has replaced the login, so its tab was ` +
+    'loaded again with the new one. Repeat that step.';
+}
+
+/** The warning for a token in another site's frame that was not saved. */
+export function inFrame(origin: string): string {
+  return `A frame of ${origin} has a token that was not saved. If the login needs it, it is not portable: add that ` +
+    'site to `sites`, and log in with a browser that Playwright has launched.';
 }
 
 /** Where `check` was false, and what to try. */

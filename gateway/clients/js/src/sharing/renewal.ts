@@ -3,19 +3,27 @@
 import { invalid } from '../errors.js';
 import type { StorageState } from '../types.js';
 import type { SessionApi, Sites, Snapshot } from './api.js';
-import { onlySite } from './copy.js';
+import { hasRefreshToken } from './credentials.js';
 import type { Lock } from './lock.js';
+import { onlySite } from './protocol/copy.js';
 import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
-import { isEmpty, isProlonged, isSame, partOf, sitesIn, within } from './states.js';
-import { hasRefreshToken } from './tokens.js';
+import { isEmpty, isSame, partOf, prolonged, sitesIn, within } from './states.js';
 import type { RefreshOptions, Renew } from './types.js';
+
+/** Failures before a connection existed, so that the site has seen no token. */
+const NOT_CONNECTED = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|E(HOST|NET)UNREACH|UND_ERR_CONNECT_TIMEOUT)$/;
+
+function isUnsent(error: unknown): boolean {
+  const { code, cause } = (error ?? {}) as { code?: string; cause?: { code?: string } };
+  return NOT_CONNECTED.test(cause?.code ?? code ?? '');
+}
 
 function checked(state: StorageState | undefined): StorageState {
   if (Array.isArray(state?.cookies) && Array.isArray(state.origins)) return state;
   throw invalid('The callback must return a storage state, with the lists `cookies` and `origins`.');
 }
 
-/** Why the stored token must not be sent. The caller holds the lock, so no other refresh is running. */
+/** Why the stored token cannot be sent. The caller holds the lock, so no other refresh is running. */
 function problemOf(sites: Sites, site: string): string | undefined {
   if (!sites.anyInGroup(site, ({ stored }) => stored)) return REASONS.missing;
   if (sites.anyInGroup(site, ({ refreshState }) => refreshState !== 'idle')) return REASONS.interrupted;
@@ -29,31 +37,24 @@ async function chooseSite(api: SessionApi, stored: Snapshot, host?: string): Pro
   throw invalid(`Session "${api.name}" has several sites: pass one of ${stored.sites.names.join(', ')} as \`site\`.`);
 }
 
-/** One call of `refresh` that has got the lock. */
-interface Turn {
-  token: string;
-  renew: Renew;
-  options: RefreshOptions;
-  /** The sites at the call, and when it got the lock. Their difference is the work of other callers. */
-  atCall: Sites;
-  atTurn: Sites;
-}
-
 /** Returns a state that is newer than the one that was stored at the call, unless `renew` changes nothing. */
 export async function refresh(api: SessionApi, lock: Lock, renew: Renew, options: RefreshOptions) {
   const atCall = await api.inspect();
-  return lock.hold(async ({ token }) => {
-    const stored = await api.load();
-    const turn = { token, renew, options, atCall, atTurn: stored.sites };
-    const { handOver } = lock;
-    if (!handOver) return renewStored(api, stored, turn);
-    return handOver(await chooseSite(api, stored, options.site), async () => renewStored(api, await api.load(), turn));
-  });
+  return lock.hold(async ({ token }) => renewStored(api, await api.load(), { token, renew, options, atCall }));
 }
 
-async function renewStored(api: SessionApi, stored: Snapshot, turn: Turn): Promise<StorageState> {
-  const { token, renew, options, atCall, atTurn } = turn;
-  const { sites } = stored;
+/** One call of `refresh` that has got the lock. */
+interface Call {
+  token: string;
+  renew: Renew;
+  options: RefreshOptions;
+  /** The sites at the call. Any later generation is the work of another caller. */
+  atCall: Sites;
+}
+
+async function renewStored(api: SessionApi, stored: Snapshot, call: Call): Promise<StorageState> {
+  const { token, renew, options, atCall } = call;
+  let { sites } = stored;
   api.id = sites.body.id;
   const site = await chooseSite(api, stored, options.site);
   const part = (state: StorageState, of: string) => partOf(state, within(sites.withGroups([of]), sites.names));
@@ -67,23 +68,42 @@ async function renewStored(api: SessionApi, stored: Snapshot, turn: Turn): Promi
     if (kept.length > 0) throw notLoggedIn(api.name, site, REASONS.loginSpent, ADVICE.logIn);
   };
 
+  const logIn = async (login: NonNullable<RefreshOptions['login']>) => {
+    await save(checked(await login()), { isNewLogin: true });
+    return (await api.load()).state;
+  };
+
+  // A new login is the worst that can follow, so the token of an interrupted refresh gets one more try.
+  const isRetry = site !== undefined && problemOf(sites, site) === REASONS.interrupted;
+  if (isRetry) {
+    await api.resume(token, site);
+    sites = await api.inspect();
+  }
   const problem = site === undefined ? REASONS.missing : problemOf(sites, site);
   if (site === undefined || problem !== undefined) {
     const advice = problem === REASONS.unsaved ? `Open the site with \`use\`. Or: ${ADVICE.logIn}` : ADVICE.logIn;
     if (!options.login) throw notLoggedIn(api.name, site, problem ?? REASONS.missing, advice);
-    await save(checked(await options.login()), { isNewLogin: true });
-    return (await api.load()).state;
+    return logIn(options.login);
   }
-  const hasRisen = atTurn.anyInGroup(site, (status, it) => status.generation !== atCall.status(it).savedGeneration);
-  if (hasRisen || atTurn.body.id !== atCall.body.id) return stored.state;
+  const hasRisen = sites.anyInGroup(site, (status, it) => status.generation !== atCall.status(it).savedGeneration);
+  if (!isRetry && (hasRisen || sites.body.id !== atCall.body.id)) return stored.state;
 
+  // After an error, this marker stays: the site may have spent the token.
   await api.beginRefresh(token, site, sites.status(site).generation);
-  // After an error, the note stays: the site may have spent the token.
-  const state = checked(await renew(structuredClone(stored.state)));
+  let state: StorageState;
+  try {
+    state = await renew(structuredClone(stored.state));
+  } catch (error) {
+    if (isUnsent(error)) await api.cancelRefresh(token, site);
+    if (isUnsent(error) || !isRetry) throw error;
+    if (options.login) return logIn(options.login);
+    throw Object.assign(notLoggedIn(api.name, site, REASONS.failedTwice, ADVICE.logIn), { cause: error });
+  }
+  checked(state);
   if (hasRefreshToken(part(stored.state, site)) && !hasRefreshToken(part(state, site))) {
     throw notLoggedIn(api.name, site, 'the callback returned no refresh token, so nothing was saved', ADVICE.logIn);
   }
-  if (!isSame(state, stored.state) || isProlonged(state, stored.state)) await save(state);
+  if (!isSame(state, stored.state) || prolonged(state.cookies, stored.state.cookies).length > 0) await save(state);
   if (isSame(part(state, site), part(stored.state, site))) await api.cancelRefresh(token, site);
   return state;
 }

@@ -14,7 +14,7 @@ export function hostOf(address: string): string {
 }
 
 /** A partitioned cookie belongs to the site of its partition. */
-function ownerOf(cookie: Cookie & { partitionKey?: string }): string {
+export function ownerOf(cookie: Cookie & { partitionKey?: string }): string {
   return hostOf(cookie.partitionKey ?? cookie.domain);
 }
 
@@ -53,8 +53,44 @@ export function splice(state: StorageState, source: StorageState, takes: HostFil
   return { cookies: [...kept.cookies, ...taken.cookies], origins: [...kept.origins, ...taken.origins] };
 }
 
-function cookieKey(cookie: Cookie): string {
+/** A new login, with what `stored` has of other hosts: staging and production are one site, but not one login. */
+export function withUnvisited(state: StorageState, stored: StorageState, visited: string[]): StorageState {
+  const hosts = [...visited, ...state.origins.map(({ origin }) => hostOf(origin))];
+  const domains = new Set([...hosts, ...state.cookies.map(({ domain }) => domain)]);
+  const isVisited = ({ domain }: Cookie) =>
+    domains.has(domain) || (domain.startsWith('.') && hosts.some((host) => `.${host}`.endsWith(domain)));
+  return {
+    ...state,
+    cookies: [...state.cookies, ...stored.cookies.filter((cookie) => !isVisited(cookie))],
+    origins: [...state.origins, ...stored.origins.filter(({ origin }) => !domains.has(hostOf(origin)))],
+  };
+}
+
+/** One cookie, item of storage or database. */
+export interface Entry {
+  /** Identifies it within a state. */
+  place: string;
+  host: string;
+  name: string;
+  /** Its value, for comparisons. */
+  text: string;
+  kind: 'cookies' | 'localStorage' | 'sessionStorage' | 'indexedDB';
+  origin?: string;
+  /** The object that the state has. */
+  item: object;
+}
+
+export type Entries = Map<string, Entry>;
+
+const KINDS = ['localStorage', 'sessionStorage', 'indexedDB'] as const;
+const databaseTexts = new WeakMap<object, string>();
+
+export function cookieKey(cookie: Cookie): string {
   return JSON.stringify([ownerOf(cookie), cookie.domain, cookie.path, cookie.name]);
+}
+
+export function isLive({ expires }: Cookie): boolean {
+  return !(expires >= 0 && expires * 1000 < Date.now());
 }
 
 function sortedMembers(_: string, value: unknown): unknown {
@@ -62,16 +98,58 @@ function sortedMembers(_: string, value: unknown): unknown {
   return Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)));
 }
 
-/** The values of a state by their places. A browser drops expired cookies, so they do not count. */
-export function contentOf(state: StorageState): Map<string, string> {
-  const live = state.cookies.filter(({ expires }) => !(expires >= 0 && expires * 1000 < Date.now()));
-  const content = new Map(live.map((cookie) => [cookieKey(cookie), cookie.value]));
-  for (const { origin, localStorage = [], sessionStorage = [], indexedDB } of state.origins) {
-    for (const { name, value } of localStorage) content.set(`${origin} ${name}`, value);
-    for (const { name, value } of sessionStorage) content.set(`${origin}/tab ${name}`, value);
-    if (indexedDB?.length) content.set(origin, JSON.stringify(indexedDB, sortedMembers));
+function databaseText(database: object): string {
+  if (!databaseTexts.has(database)) databaseTexts.set(database, JSON.stringify(database, sortedMembers));
+  return databaseTexts.get(database) as string;
+}
+
+export function cookieEntry(item: Cookie): Entry {
+  return { place: cookieKey(item), host: ownerOf(item), name: item.name, text: item.value, kind: 'cookies', item };
+}
+
+/** The entries of a state by their places. A browser drops expired cookies, so they do not count. */
+export function entriesOf(state: StorageState): Entries {
+  const entries = state.cookies.filter(isLive).map(cookieEntry);
+  for (const { origin, ...stores } of state.origins) {
+    for (const kind of KINDS) {
+      for (const item of (stores[kind] ?? []) as { name: string; value: string }[]) {
+        const [{ name }, text] = [item, kind === 'indexedDB' ? databaseText(item) : item.value];
+        entries.push({ place: `${origin}/${kind} ${name}`, host: hostOf(origin), name, text, kind, origin, item });
+      }
+    }
   }
-  return content;
+  return new Map(entries.map((entry) => [entry.place, entry]));
+}
+
+/** A state with the entries of `source` in these places. A place that `source` lacks becomes empty. */
+export function withEntries(state: StorageState, source: Entries, places: Iterable<string>): StorageState {
+  const taken = new Set(places);
+  const added = [...taken].flatMap((place) => source.get(place) ?? []);
+  const itemsOf = (kind: Entry['kind'], origin?: string) =>
+    added.filter((it) => it.kind === kind && it.origin === origin).map(({ item }) => item);
+  const cookies = [...state.cookies.filter((it) => !taken.has(cookieKey(it))), ...(itemsOf('cookies') as Cookie[])];
+  const origins = new Map(state.origins.map((it) => [it.origin, it]));
+  for (const origin of new Set([...origins.keys(), ...added.flatMap((it) => it.origin ?? [])])) {
+    const changed: Record<string, unknown> = { origin, localStorage: [], ...origins.get(origin) };
+    for (const kind of KINDS) {
+      const kept = ((changed[kind] ?? []) as { name: string }[])
+        .filter(({ name }) => !taken.has(`${origin}/${kind} ${name}`));
+      const items = [...kept, ...itemsOf(kind, origin)];
+      if (items.length > 0 || changed[kind]) changed[kind] = items;
+    }
+    origins.set(origin, changed as unknown as StorageState['origins'][number]);
+  }
+  return { ...state, cookies, origins: [...origins.values()] };
+}
+
+/** The places in which two states differ. */
+export function differingPlaces(one: Entries, other: Entries): string[] {
+  return [...new Set([...one.keys(), ...other.keys()])].filter((it) => one.get(it)?.text !== other.get(it)?.text);
+}
+
+/** The values of a state by their places. */
+export function contentOf(state: StorageState): Map<string, string> {
+  return new Map([...entriesOf(state)].map(([place, { text }]) => [place, text]));
 }
 
 export function isEmpty(state: StorageState): boolean {
@@ -80,14 +158,7 @@ export function isEmpty(state: StorageState): boolean {
 
 /** Whether two states have the same names and values. */
 export function isSame(one: StorageState, other: StorageState): boolean {
-  const [ones, others] = [contentOf(one), contentOf(other)];
-  return ones.size === others.size && [...ones].every(([place, value]) => others.get(place) === value);
-}
-
-/** The values of the entries that `earlier` lacks, or has with another value. */
-export function newValues(state: StorageState, earlier: StorageState): string[] {
-  const old = contentOf(earlier);
-  return [...contentOf(state)].filter(([place, value]) => old.get(place) !== value).map(([, value]) => value);
+  return differingPlaces(entriesOf(one), entriesOf(other)).length === 0;
 }
 
 /** Whether `state` has a value in each place in which `earlier` has one. */
@@ -96,11 +167,11 @@ export function supersedes(state: StorageState, earlier: StorageState): boolean 
   return [...contentOf(earlier).keys()].every((place) => content.has(place));
 }
 
-/** Whether a cookie now lasts a tenth longer. A sliding expiry must reach the store, but not after each visit. */
-export function isProlonged(state: StorageState, earlier: StorageState): boolean {
+/** The cookies that now last a tenth longer. A sliding expiry must reach the store, but not after each visit. */
+export function prolonged(cookies: Cookie[], earlier: Cookie[]): Cookie[] {
   const now = Date.now() / 1000;
-  const ends = new Map(earlier.cookies.map((cookie) => [cookieKey(cookie), cookie.expires]));
-  return state.cookies.some((cookie) => {
+  const ends = new Map(earlier.map((cookie) => [cookieKey(cookie), cookie.expires]));
+  return cookies.filter((cookie) => {
     const end = ends.get(cookieKey(cookie)) ?? -1;
     return end > 0 && cookie.expires - now > 1.1 * (end - now);
   });

@@ -26,7 +26,7 @@ export interface UseOptions<Page = unknown, ContextOptions = object> {
   sites?: string[];
   /** The sites of one single sign-on. They are always saved together. */
   group?: string[];
-  /** A glob for the URL of the request that spends the refresh token. It is stored with the site. */
+  /** A glob for the URL of a refresh that is not recognized by itself. It is stored with the site. */
   refresh?: string;
   /** Whether the page is logged in. It runs before the work, and before a changed state is saved. */
   check?: (page: Page) => boolean | Promise<boolean>;
@@ -36,11 +36,11 @@ export interface UseOptions<Page = unknown, ContextOptions = object> {
   create?: boolean;
   /** The page that `check` and `login` get. Default: the front page of the login's site. */
   url?: string;
-  /** Holds the lock for the whole work, for sites that rotate a cookie on any page. */
+  /** Holds the lock for the whole work, so that no other agent uses the login meanwhile. */
   exclusive?: boolean;
   /** Without `login`: the seconds to wait for a person or another agent to log in. Default: 0. */
   waitForLogin?: number;
-  /** Options for `browser.newContext`, except `storageState` and `serviceWorkers`. */
+  /** Options for `browser.newContext`, except `storageState`. Service workers are blocked unless they allow them. */
   context?: ContextOptions;
   lock?: LockOptions;
 }

@@ -70,13 +70,12 @@ class AsyncPSP(AsyncCatalogClient):
         condition = condition_of(if_match, create_only)
         patch = patch_of(tags, expires)
         source, format = resolve(source, format, url)
-        captured = None
         lost: list[str] = []
         if format is None and not is_detectable(source):
-            captured, lost = await self._browsers.capture(name, source, origins=origins, sites=sites)
-            source, format = captured.state, "playwright"
+            source, lost = await self._browsers.capture(name, source, origins=origins, sites=sites)
+            format = "playwright"
         request = save_request(name, source, format=format, url=url, condition=condition)
-        answer = await self._sharing.write(request, sites, base, captured)
+        answer = await self._sharing.write(request, sites, base)
         return await update_saved(self._sharing, name, patch, self._saved(request, answer, lost))
 
     async def load(
@@ -176,14 +175,14 @@ class AsyncPSP(AsyncCatalogClient):
             browser: A Playwright browser.
             sites: The sites that are saved. Other sites of the name stay. Default: those that the block changes.
             group: The sites of one single sign-on. They are always saved together.
-            refresh: A glob for the URL of the request that spends the refresh token. It is stored with the site.
+            refresh: A glob for the URL of a refresh that is not recognized by itself. It is stored with the site.
             check: Whether a page is logged in. It runs before the block, and before a changed state is saved.
             login: Logs in, with a page of a clean context. One agent runs it, and the others wait.
             url: The page that `check` and `login` get. Default: the front page of the login's site.
             create: For a block that logs in itself: without a stored login, it begins logged out.
-            exclusive: Holds the lock for the whole block, for sites that rotate a cookie on any page.
+            exclusive: Holds the lock for the whole block, so that no other agent uses the login meanwhile.
             wait_for_login: Without `login`: the seconds to wait for a person or another agent to log in.
-            context: Options for `browser.new_context`, except `storage_state` and `service_workers`.
+            context: Options for `browser.new_context`, except `storage_state`. `service_workers` defaults to "block".
             lock: The options of the method `lock`.
         """
         options = UseOptions(

@@ -96,12 +96,17 @@ def save_request(
     return Request("PUT", name, query, {**condition, **prefer, "Content-Type": _content_type_of(format)}, body)
 
 
+def format_version() -> str:
+    """The version of Playwright for which states are loaded."""
+    return playwright_version() or _FALLBACK_VERSION
+
+
 def load_request(name: str, *, format: Format, url: str | None, version: str | None) -> Request:
     """The request that reads a login in a format."""
     check_name(name)
     query: dict[str, str] = {"format": format}
     if format == "playwright":
-        query["version"] = version or playwright_version() or _FALLBACK_VERSION
+        query["version"] = version or format_version()
     if url is not None:
         query["url"] = url
     return Request("GET", name, query, uses_cache=format == "playwright")

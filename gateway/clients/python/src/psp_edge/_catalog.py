@@ -97,10 +97,7 @@ async def update(client: Sharing, name: str, patch: dict[str, object], if_match:
     if not patch:
         raise PSPError('`update` has nothing to change: pass `tags` or `expires`. "never" removes an expiry.')
     headers = {**condition_of(if_match, create_only=False), **_JSON_TYPE, "Prefer": "return=minimal, skip-unchanged"}
-    # `Sharing.write` would tell the lock's agent that the login was replaced.
-    if (lock := client._enclosing(name)) and lock.token:
-        headers["PSP-Lock"] = lock.token
-    answer = await client.runtime.send(client.cluster, Request("PATCH", name, {}, headers, encode(patch)))
+    answer = await client.write(Request("PATCH", name, {}, headers, encode(patch)))
     with body_of(answer) as body:
         updated = Updated(answer.headers["etag"], body.get("warnings", []))
     client.warn(name, updated.warnings)

@@ -42,19 +42,16 @@ _budgets: dict[object, _Budget] = {}
 """By greenlet."""
 
 
-class TaskFactory:
+class _TaskFactory:
     """Gives each task the limit of the greenlet that makes it."""
 
     def __init__(self, loop: Any) -> None:
         self.earlier = loop.get_task_factory()
 
     def __call__(self, loop: Any, call: Any, **options: Any) -> Any:
-        call = self.wrap(call)
+        if budget := _budgets.get(sys.modules["greenlet"].getcurrent()):
+            call = budget.spend(call)
         return self.earlier(loop, call, **options) if self.earlier else asyncio.Task(call, loop=loop, **options)
-
-    def wrap(self, call: Any) -> Any:
-        budget = _budgets.get(sys.modules["greenlet"].getcurrent())
-        return budget.spend(call) if budget else call
 
 
 @contextmanager
@@ -64,9 +61,8 @@ def limit(owner: object, seconds: float) -> Iterator[None]:
     if loop is None or (caller := sys.modules["greenlet"].getcurrent()) in _budgets:
         yield
         return
-    factory = TaskFactory(loop)
-    if not isinstance(factory.earlier, TaskFactory):
-        loop.set_task_factory(factory)
+    if not isinstance(loop.get_task_factory(), _TaskFactory):
+        loop.set_task_factory(_TaskFactory(loop))
     budget = _budgets[caller] = _Budget(seconds)
     try:
         yield
@@ -76,7 +72,7 @@ def limit(owner: object, seconds: float) -> Iterator[None]:
         raise TimeoutError from None
     finally:
         del _budgets[caller]
-        if loop.get_task_factory() is factory:
+        if not _budgets and isinstance(factory := loop.get_task_factory(), _TaskFactory):
             loop.set_task_factory(factory.earlier)
 
 

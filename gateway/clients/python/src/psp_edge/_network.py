@@ -53,7 +53,7 @@ class Connection:
     def __init__(self, node: str, timeout: float) -> None:
         url = httpx.URL(node)
         self._node = node
-        self._proxy = proxy_for(url)
+        self.proxy = proxy_for(url)
         self._has_sent = self._is_aborted = False
         self._socket: socket.socket | None = None
         # Without TLS, no certificates are read: this context trusts none.
@@ -66,21 +66,23 @@ class Connection:
             "timeout": httpx.Timeout(timeout, connect=min(_CONNECT_TIMEOUT, timeout)),
         }
         """The arguments for a client of httpx."""
-        if self._proxy:
-            if self._proxy.scheme.startswith("socks") and not find_spec("socksio"):
+        if self.proxy:
+            if self.proxy.scheme.startswith("socks") and not find_spec("socksio"):
                 raise PSPError("HTTPS_PROXY or ALL_PROXY needs SOCKS: install httpx[socks]. Nothing was sent.")
-            self.settings["proxy"] = httpx.Proxy(
-                self._proxy, ssl_context=tls if self._proxy.scheme == "https" else None
-            )
+            self.settings["proxy"] = httpx.Proxy(self.proxy, ssl_context=tls if self.proxy.scheme == "https" else None)
 
     def trace(self, event: str, details: dict[str, Any]) -> None:
         """For httpx's extension `trace`. A failure's type does not tell whether it is of the tunnel or the request."""
         if event.endswith(("connect_tcp.complete", "start_tls.complete")):
-            self._socket = details["return_value"].get_extra_info("socket")
-            if self._is_aborted:
-                self.abort()
+            self.attach(details["return_value"])
         if event.endswith("send_request_headers.started") and details["request"].method != b"CONNECT":
             self._has_sent = True
+
+    def attach(self, stream: Any) -> None:
+        """Notes httpcore's stream of the attempt, for `abort`."""
+        self._socket = stream.get_extra_info("socket")
+        if self._is_aborted:
+            self.abort()
 
     def abort(self) -> None:
         """Makes an attempt on another thread fail: now, or as soon as it has connected."""
@@ -99,12 +101,12 @@ class Connection:
         if isinstance(failure, httpx.ProxyError) and str(failure)[:3].isdigit():
             why = f"the proxy answered {str(failure)[:3]}"
         advice = "Check PSP_ENDPOINT, and that the cluster runs."
-        if self._proxy and not self._has_sent:
+        if self.proxy and not self._has_sent:
             advice = "Check HTTPS_PROXY, or add the host of the node to NO_PROXY."
         advice = next((text for pattern, text in _ADVICE.items() if re.search(pattern, why)), advice)
         if self._has_sent and body_bytes > _LARGE_BODY:
             advice += f" A proxy may refuse a body of {body_bytes} bytes."
-        way = f" through the proxy {self._proxy.netloc.decode()}" if self._proxy else ""
+        way = f" through the proxy {self.proxy.netloc.decode()}" if self.proxy else ""
         return PSPError(
             f"No answer from {self._node}{way} ({why}). {advice}",
             code="unreachable",

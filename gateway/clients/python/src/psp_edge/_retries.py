@@ -84,6 +84,7 @@ class Cluster:
             raise PSPError(f"discovery is {discovery!r}: use True or False.")
         endpoint = os.environ.get("PSP_ENDPOINT", "") if endpoint is None else endpoint
         self.endpoints = Endpoints(endpoint, discovers=discovery)
+        self.discovers, self.cache_bytes = discovery, cache_bytes
         self.key = (os.environ.get("PSP_API_KEY", "") if api_key is None else api_key).strip()
         if not re.fullmatch(r"[!-~]+", self.key):
             raise PSPError("The API key is missing, or has characters that no key has: set PSP_API_KEY.")

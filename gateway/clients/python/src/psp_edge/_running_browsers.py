@@ -7,7 +7,7 @@ import threading
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
-from ._attach import Step, check_browser, own_context, playwright_version, run, run_async
+from ._attach import Step, check_browser, playwright_version, run, run_async
 from ._base import encode
 from ._browser import capture
 from ._errors import PSPError
@@ -15,7 +15,6 @@ from ._identity import beside_others, leaves_others
 from ._leftovers import apply_and_check
 from ._losses import lost_on_capture
 from ._session_storage import keeping_unseen
-from ._sharing.driver import Capture
 from ._sharing.states import empty_state
 from ._tabs import origins_of
 from ._types import Loaded, State
@@ -45,7 +44,7 @@ class RunningBrowsers:
 
     async def capture(
         self, name: str, browser: object, *, origins: Sequence[str], sites: Sequence[str] | None
-    ) -> tuple[Capture, list[str]]:
+    ) -> tuple[State, list[str]]:
         """What a save sends, and the warnings about what it lacks."""
         if not all(origins_of([origin]) for origin in origins):
             raise PSPError("`origins` must be a list of addresses that begin with http:// or https://.")
@@ -58,7 +57,7 @@ class RunningBrowsers:
         state, warnings = beside_others(read.state, stored) if is_beside else (read.state, [])
         self._remember(name, state)
         lost = lost_on_capture(encode(state), playwright_version())
-        return Capture(own_context(browser), state), lost + read.warnings + warnings
+        return state, lost + read.warnings + warnings
 
     async def stored(self, name: str) -> State:
         """The whole login of a name, or an empty one."""

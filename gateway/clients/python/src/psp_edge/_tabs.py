@@ -2,17 +2,38 @@
 
 import inspect
 import re
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from typing import Any
+from weakref import WeakSet
 
 TAB_TIMEOUT_MS = 5_000
 """A tab does not answer while it shows a dialog, or while its navigation waits for the site."""
+_UNLOAD_TIMEOUT_MS = 10_000
+own_tabs: WeakSet[Any] = WeakSet()
+"""The tabs that `new_page` has opened."""
 
 
 async def done(result: Any) -> Any:
     """The result of a call of either API."""
     return await result if inspect.isawaitable(result) else result
+
+
+async def attempt(call: Callable[..., Any], *arguments: object, **options: object) -> bool:
+    """For calls that fail only because their page is gone. Returns whether the call has worked."""
+    try:
+        await done(call(*arguments, **options))
+    except Exception:
+        return False
+    return True
+
+
+async def unload(page: Any) -> None:
+    """Ends a tab's document. Its requests end with it, except those with `keepalive`."""
+    # Another navigation can overtake the first attempt. It waits for the load: Chromium can lose an earlier `close`.
+    for _ in range(2):
+        if await attempt(page.goto, "about:blank", timeout=_UNLOAD_TIMEOUT_MS):
+            return
 
 
 def origins_of(urls: Iterable[str]) -> list[str]:
@@ -45,6 +66,7 @@ async def new_page(context: Any) -> AsyncIterator[Any]:
         known = list(context.pages)
         await done(known[0].evaluate("void window.open('about:blank', '', 'noopener')"))
         page = next((it for it in context.pages if it not in known), None) or await done(context.wait_for_event("page"))
+    own_tabs.add(page)
     try:
         yield page
     finally:

@@ -15,7 +15,7 @@ import pytest
 from ._attach import drive
 from ._client import PSP
 from ._errors import PSPError
-from ._identity import context_options, identity_of
+from ._identity import Identity, context_options, identity_of
 from ._sharing.playwright.driver import Lent
 
 _MARKER_HELP = "(name, **options): gives `context` and `page` a login of PSP Edge"
@@ -54,14 +54,15 @@ def _context_options(request: Any) -> dict[str, Any]:
     return {name: value for name, value in options.items() if not name.startswith(("storage_state", "record_"))}
 
 
-def _add_identity(request: Any, name: str, own: dict[str, Any]) -> None:
-    """A context takes an identity only when it is made. `use` reports a login that cannot be loaded."""
+def _add_context_options(request: Any, name: str, own: dict[str, Any]) -> None:
+    """A context takes these only when it is made. `use` reports a login that cannot be loaded."""
+    identity: Identity = {}
     with suppress(PSPError):
         identity = identity_of(drive(PSP()._browsers.stored(name)))
-        added = {key: value for key, value in context_options(identity, own).items() if own.get(key) is None}
-        marker = request.node.get_closest_marker("browser_context_args")
-        options = {**(marker.kwargs if marker else {}), **added}
-        request.node.add_marker(pytest.mark.browser_context_args(**options), append=False)
+    wanted = {"service_workers": "block", **context_options(identity, own)}
+    marker = request.node.get_closest_marker("browser_context_args")
+    options = {**(marker.kwargs if marker else {}), **{key: it for key, it in wanted.items() if own.get(key) is None}}
+    request.node.add_marker(pytest.mark.browser_context_args(**options), append=False)
 
 
 @pytest.fixture(autouse=True)
@@ -79,7 +80,7 @@ def _psp_login(request: Any) -> Iterator[None]:
     context = _context_options(request)
     if options.get("url") and context.get("base_url"):
         options["url"] = urljoin(context["base_url"], options["url"])
-    _add_identity(request, names[0], context)
+    _add_context_options(request, names[0], context)
     browser = Lent(request.getfixturevalue("browser"), request.getfixturevalue("context"))
     with suppress(_NotPassedError), PSP().use(names[0], browser, context=context, **options):
         yield

@@ -1,10 +1,10 @@
 // Asks a person to log in, and finds out how that has ended. A request outlives its call, because a person needs
 // longer than a client waits.
 
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { PSP } from '../../client.js';
 import { SessionNotFoundError, hasCode, invalid, members } from '../../errors.js';
 import { NO_VERSION, Sites } from '../../sharing/api.js';
+import { changes } from '../../sharing/changes.js';
 import { Transport } from '../../transport.js';
 import { within } from '../files/within.js';
 import { type LoggedIn, logInByHand } from '../login.js';
@@ -16,7 +16,6 @@ const MAX_WINDOWS = 3;
 const MAX_REQUESTS = 100;
 const OPENING_MS = 20_000;
 const CLOSING_MS = 5_000;
-const POLL_MS = 2_000;
 const NO_WINDOW = ['display_missing', 'browser_missing', 'playwright_missing'];
 
 interface LoginRequest {
@@ -25,6 +24,8 @@ interface LoginRequest {
   site: string;
   command: string;
   before: Sites;
+  /** The sites at the last look. */
+  seen?: Sites;
   /** Present until the window's login is saved or has failed. */
   window?: Promise<void>;
   saved?: LoggedIn;
@@ -86,12 +87,20 @@ export class LoginRequests {
   async wait(name: string, limitMs: number, signal: AbortSignal): Promise<Progress> {
     const request = this.#requests.get(name);
     if (!request) throw invalid(`This server has no request for "${name}": call login_status, or request_login.`);
-    for (const end = performance.now() + limitMs; ;) {
-      // While the window is open, a save of an agent is not the person's login.
-      const progress = request.window ? unfinished(request) : await this.#progressOf(request);
-      const left = end - performance.now();
-      if (progress.status !== 'waiting' || left <= 0 || signal.aborted) return progress;
-      await (request.window ? within(left, request.window) : sleep(Math.min(POLL_MS, left)));
+    const [end, waiting] = [performance.now() + limitMs, new AbortController()];
+    const transport = (this.#transport ??= new Transport({}));
+    const ending = AbortSignal.any([signal, waiting.signal]);
+    const events = changes({ name, connection: { transport } }, () => request.seen ?? request.before, ending);
+    try {
+      for (;;) {
+        // While the window is open, a save of an agent is not the person's login.
+        const progress = request.window ? unfinished(request) : await this.#progressOf(request);
+        const left = end - performance.now();
+        if (progress.status !== 'waiting' || left <= 0 || signal.aborted) return progress;
+        await within<unknown>(left, request.window ?? events.next());
+      }
+    } finally {
+      waiting.abort();
     }
   }
 
@@ -120,7 +129,7 @@ export class LoginRequests {
 
   async #progressOf(request: LoginRequest): Promise<Progress> {
     const { name, site, saved } = request;
-    const now = await this.#inspect(name);
+    const now = (request.seen = await this.#inspect(name));
     const isUsable = now.anyInGroup(site, ({ stored }) => stored) &&
       !now.anyInGroup(site, ({ health }) => health === 'needs_login');
     if (saved?.unsaved.includes(site)) return failed(`${site} was not saved. ${saved.warnings.join(' ')}`);

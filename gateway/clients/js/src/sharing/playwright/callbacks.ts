@@ -4,13 +4,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { BrowserContext, Page } from 'playwright-core';
 import { capture, step } from '../../browser.js';
 import { PSPError, invalid } from '../../errors.js';
+import { ask, ignore, originOf, unload } from '../../tabs.js';
 import type { NewLogin } from '../driver.js';
-import { matches } from '../patterns.js';
+import { endpointOf } from '../patterns.js';
 import { redacted } from '../reasons.js';
 import { hostOf } from '../states.js';
 import type { UseOptions } from '../types.js';
-import { guardScript } from './guard.js';
-import { bounded, ignore } from './routes.js';
 import { Traffic, frameOf } from './traffic.js';
 
 /** After each false `check`, the page gets so long without a request, and is asked again. */
@@ -19,6 +18,9 @@ const RECHECK_QUIET_MS = [100, 300, 700];
 const RECHECK_MS = 5_000;
 /** The time in which a page stores an answer or sends its next request. */
 export const QUIET_MS = 150;
+const FRAME_MS = 1_000;
+const READ_FRAME = `({ origin: location.origin,
+  localStorage: Object.entries(localStorage).map(([name, value]) => ({ name, value })) })`;
 
 /** Collects the hosts to which tabs are sent. */
 export function visitsOf(source: Page | BrowserContext): string[] {
@@ -78,29 +80,16 @@ export async function passes(
 export async function logIn(
   context: BrowserContext,
   { url, login, check }: UseOptions<Page>,
-  { guess, patterns, timeoutMs }: { guess?: string; patterns: string[]; timeoutMs: number },
+  { guess, timeoutMs }: { guess?: string; timeoutMs: number },
 ): Promise<(NewLogin & { lastUrl: string }) | { failedAt: string }> {
-  const [traffic, visited, refreshed] = [new Traffic(context), visitsOf(context), new Set<string>()];
-  const isRefresh = (address: string) => patterns.some((pattern) => matches(pattern, address));
-  let isSealed = false;
-  if (patterns.length > 0) {
-    await bounded(context.addInitScript(guardScript(patterns)));
-    await bounded(context.route(({ href }) => isRefresh(href), async (route) => {
-      refreshed.add(hostOf(route.request().url()));
-      if (isSealed) traffic.forget(route.request());
-      else await route.fallback();
-    }));
-  }
+  const [traffic, visited, requested] = [new Traffic(context), visitsOf(context), new Set<string>()];
+  let usesProofs = false;
+  context.on('request', (request) => {
+    if (['document', 'fetch', 'xhr'].includes(request.resourceType())) requested.add(endpointOf(request.url()));
+    usesProofs ||= 'dpop' in request.headers();
+  });
   // A navigation or a capture in the middle of a refresh would keep the spent token.
-  const rest = async (quietMs: number) => {
-    const end = performance.now() + timeoutMs;
-    for (;;) {
-      await traffic.rest(quietMs);
-      if (!traffic.running.some((request) => isRefresh(request.url()))) return;
-      if (performance.now() < end) continue;
-      throw new PSPError('The site did not answer a refresh during `login`. Try again later.', { code: 'site_failed' });
-    }
-  };
+  const rest = (quietMs: number) => traffic.rest(quietMs);
   const page = await step('open a page', timeoutMs, context.newPage());
   await visit(page, url, guess);
   await call('login', page, login);
@@ -112,9 +101,20 @@ export async function logIn(
     await rest(QUIET_MS);
     if (!(await passes(page, check, rest))) return { failedAt: page.url().replace(/[?#].*|(?<=\/\/)[^/?#]*@/g, '') };
   }
-  isSealed = true;
   await rest(QUIET_MS);
-  return { state: await capture({ context }, [], timeoutMs), visited, refreshed: [...refreshed], lastUrl };
+  const framed = await storageOfFrames(context);
+  // A page that goes on running could spend the token that is saved.
+  await Promise.all(context.pages().map(unload));
+  const state = await capture({ context }, [], timeoutMs);
+  return { state, visited, requested: [...requested], framed, usesProofs, lastUrl };
+}
+
+/** The localStorage of the tabs' inner frames, as they see it. */
+export async function storageOfFrames(context: BrowserContext): Promise<NewLogin['framed']> {
+  const frames = context.pages().flatMap((page) => page.frames())
+    .filter((frame) => frame.parentFrame() && originOf(frame.url()).length > 0);
+  const found = await Promise.all(frames.map((frame) => ask<NewLogin['framed'][number]>(frame, READ_FRAME, FRAME_MS)));
+  return found.flatMap((origin) => origin ?? []);
 }
 
 export function frontPageOf(url: string): string | undefined {

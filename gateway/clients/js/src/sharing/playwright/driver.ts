@@ -1,27 +1,24 @@
-// The protocol's `Driver` for a Playwright browser: one context for the work, and a clean one for each login.
+// The engine's `Driver` for a Playwright browser: one context for the work, and a clean one for each login.
 
 import type { Browser, BrowserContext, BrowserContextOptions, Page, Request } from 'playwright-core';
 import { readStorage, step } from '../../browser.js';
 import { invalid } from '../../errors.js';
 import { differences, identityOf, readIdentity } from '../../identity.js';
 import { lostOnCapture } from '../../losses.js';
-import { replaceCookies, rewrite } from '../../restore.js';
+import { rewrite } from '../../restore.js';
 import { folded, mirror } from '../../session-storage.js';
+import { bounded, ignore, isOwnTab, unload } from '../../tabs.js';
 import type { Identity, StorageState } from '../../types.js';
 import type { Agent } from '../agent.js';
-import type { Driver, Interceptor } from '../driver.js';
-import { type HostFilter, hostOf, isEmpty, isSame, partOf, splice } from '../states.js';
+import type { Cdp, Driver, Engine, SiteChoice } from '../driver.js';
+import { hostOf, isEmpty, within } from '../states.js';
 import type { UseOptions } from '../types.js';
 import { QUIET_MS, frontPageOf, logIn, passes, visit, visitsOf } from './callbacks.js';
-import { Icons } from './icons.js';
-import { Requests } from './requests.js';
-import { bounded, ignore, unload } from './routes.js';
-import { Traffic } from './traffic.js';
+import { passCalls } from './calls.js';
+import { Traffic, frameOf } from './traffic.js';
 
 /** How often `check` begins again because a restore has replaced its page. */
 const MAX_CHECKS = 10;
-/** What `serviceWorkers: 'block'` does, for a context that exists already. */
-const BLOCK_WORKERS = 'if (self.ServiceWorkerContainer) ServiceWorkerContainer.prototype.register = async () => {};';
 
 /** A browser whose context for the work is made and closed by a test runner, or by the program. */
 export class Lent {
@@ -37,8 +34,7 @@ export class Lent {
 
 interface Opened {
   context: BrowserContext;
-  interceptor: Interceptor;
-  requests: Requests;
+  engine: Engine;
   traffic: Traffic;
   close: BrowserContext['close'];
 }
@@ -47,7 +43,10 @@ export class PlaywrightDriver implements Driver {
   readonly #browser: Browser | Lent;
   readonly #options: UseOptions<Page, BrowserContextOptions>;
   readonly #timeoutMs: number;
-  readonly #icons: Icons;
+  /** How often tabs were loaded again. */
+  #restores = 0;
+  #isWriting = false;
+  readonly closed?: Promise<unknown>;
   #opened?: Opened;
   /** The identity of the stored login. */
   #identity?: Identity;
@@ -63,15 +62,19 @@ export class PlaywrightDriver implements Driver {
     this.#browser = browser;
     this.#options = { ...options, url: url ?? options.context?.baseURL };
     this.#timeoutMs = timeoutMs;
-    this.#icons = new Icons(browser instanceof Lent ? browser.browser : browser, timeoutMs);
+    if (browser instanceof Lent) this.closed = new Promise((resolve) => browser.context.once('close', resolve));
   }
 
   get context(): BrowserContext {
     return this.#open.context;
   }
 
+  get browser(): Browser {
+    return this.#browser instanceof Lent ? this.#browser.browser : this.#browser;
+  }
+
   get browserType(): string {
-    return (this.#browser instanceof Lent ? this.#browser.browser : this.#browser).browserType().name();
+    return this.browser.browserType().name();
   }
 
   get #open(): Opened {
@@ -79,86 +82,95 @@ export class PlaywrightDriver implements Driver {
     return this.#opened;
   }
 
-  async open(state: StorageState, interceptor: Interceptor): Promise<void> {
-    await this.#blockIcons(interceptor.patterns());
+  connect(): Promise<Cdp> {
+    return bounded(this.browser.newBrowserCDPSession());
+  }
+
+  async connectToTab(): Promise<Cdp | undefined> {
+    const { _connection: connection } = this.browser as { _connection?: { isRemote?: () => boolean } };
+    if (!connection?.isRemote?.()) return undefined;
+    const context = await bounded(this.browser.newContext());
+    const session: Cdp = await bounded(context.newPage().then((tab) => context.newCDPSession(tab)));
+    return Object.assign(session, { detach: () => context.close() });
+  }
+
+  async open(state: StorageState, engine: Engine): Promise<void> {
     const lent = this.#browser instanceof Lent ? this.#browser.context : undefined;
     [this.#identity, this.#isFirst] = [identityOf(state), isEmpty(state)];
-    if (lent && this.#opened) return this.restore(state, () => true, ignore);
+    if (lent && this.#opened) return this.restore(state);
     await this.close();
     // `rewrite` reads databases back, since Playwright can lose their records.
     const isPlain = !lent && !state.origins.some(({ indexedDB }) => indexedDB?.length);
     const context = lent ?? (await this.#newContext(isPlain ? folded(state) : undefined));
-    const requests = new Requests(context, interceptor, (changes) => this.#newContext(undefined, changes));
     const close = context.close.bind(context);
-    this.#opened = { context, interceptor, requests, traffic: new Traffic(context), close };
+    this.#opened = { context, engine, traffic: new Traffic(context), close };
     // Work that closes its context would cut off a running refresh, and leave nothing to save.
     context.close = () => Promise.resolve();
-    if (lent) await bounded(lent.addInitScript(BLOCK_WORKERS));
     if (!isPlain) await rewrite(context, state, () => true, this.#timeoutMs);
     await bounded(mirror(context, { everywhere: true }));
     context.on('request', (request) => this.#noteUserAgent(request));
-    await requests.intercept();
+    context.on('requestfailed', (it) => engine.cancelled(it.url(), it.postDataBuffer()?.toString('latin1') ?? ''));
+    this.#passCookieChanges(context, engine);
+    context.on('page', (page) => this.#delayClose(page));
+    for (const page of context.pages()) this.#delayClose(page);
+    passCalls(context, engine, this.#options.context?.baseURL);
+  }
+
+  mark(name: string): Promise<void> {
+    const cookie = { name, value: '1', domain: 'psp-edge.invalid', path: '/' };
+    return this.#write(() => bounded(this.context.addCookies([cookie])));
   }
 
   async read(): Promise<StorageState> {
-    await this.#blockIcons(this.#open.interceptor.patterns());
     const { state, warnings } = await readStorage({ context: this.context }, [], this.#timeoutMs);
     const sent = this.#options.context?.userAgent ? undefined : this.#userAgent;
     warnings.push(...lostOnCapture(JSON.stringify(state)), ...this.#mismatch(sent));
-    for (const warning of warnings) this.#open.interceptor.warn(warning);
+    for (const warning of warnings) this.#open.engine.warn(warning);
     if (!this.#isFirst || isEmpty(state)) return state;
     return { ...state, browserContext: (this.#identity ??= await readIdentity(this.context, this.#timeoutMs)) };
   }
 
-  async restore(state: StorageState, has: HostFilter, restored: () => void): Promise<void> {
-    const { context, requests } = this.#open;
-    const change = (present: StorageState) => splice(present, state, has);
-    const keepsStorage = (present: StorageState) => isSame(present, { ...present, origins: change(present).origins });
+  /** A page can write its old tokens while it unloads, so that comes first. */
+  async restore(state: StorageState, only?: SiteChoice): Promise<void> {
+    const { context, traffic } = this.#open;
+    const has = only ? within(only.sites, only.known) : () => true;
+    const nextUrl = (page: Page) =>
+      traffic.running.findLast((it) => it.isNavigationRequest() && frameOf(it) === page.mainFrame())?.url();
+    const tabs = context.pages()
+      .map((page) => ({ page, url: nextUrl(page) ?? page.url() }))
+      .filter(({ page, url }) => [url, ...page.frames().map((frame) => frame.url())].some((it) => has(hostOf(it))));
     this.#identity = identityOf(state);
-    // A navigation that is redirected to the refresh URL can go on with new cookies.
-    const sparesNavigations = context.pages().some((page) => requests.nextUrl(page)) && keepsStorage(await this.read());
-    const pages = context.pages().filter((page) => {
-      const next = requests.nextUrl(page);
-      const urls = [...page.frames().map((frame) => frame.url()), ...(next ? [next] : [])];
-      return !(next && sparesNavigations && !requests.isRefresh(next)) && urls.some((url) => has(hostOf(url)));
-    });
-    await requests.intercept();
-    await requests.reload(pages, async () => {
-      if (sparesNavigations) await bounded(replaceCookies(context, partOf(state, has).cookies, has));
-      else await rewrite(context, state, has, this.#timeoutMs);
-      restored();
-    });
-  }
-
-  paused(task: () => Promise<void>): Promise<void> {
-    return this.#open.requests.reload([], task);
+    this.#restores++;
+    await Promise.all(tabs.map(({ page }) => unload(page)));
+    await this.#write(() => rewrite(context, state, has, this.#timeoutMs));
+    // The work may have sent a tab elsewhere. The load is not awaited, because its request waits for this restore.
+    for (const { page, url } of tabs) if (!nextUrl(page)) page.goto(url, { waitUntil: 'commit' }).catch(ignore);
   }
 
   async check(guess: string | undefined): Promise<{ isLoggedIn: boolean; host?: string; url: string }> {
-    const { context, interceptor, requests } = this.#open;
+    const { context, engine } = this.#open;
     for (let attempt = 1; ; attempt++) {
-      const { reloads } = requests;
+      const restores = this.#restores;
       const page = await step('open a page', this.#timeoutMs, context.newPage());
       const visited = visitsOf(page);
       const [outcome] = await Promise.allSettled([this.#checkPage(page, guess ?? this.#loginPage)]);
       const url = page.url();
-      await interceptor.drain();
+      await engine.settled();
       await step('close a page', this.#timeoutMs, page.close()).catch(ignore);
       const isLoggedIn = outcome.status === 'fulfilled' && outcome.value;
-      if (!isLoggedIn && requests.reloads !== reloads && attempt < MAX_CHECKS) continue;
+      if (!isLoggedIn && this.#restores !== restores && attempt < MAX_CHECKS) continue;
       if (outcome.status === 'rejected') throw outcome.reason;
-      if (!isLoggedIn) for (const warning of this.#mismatch(this.#userAgent)) interceptor.warn(warning);
+      if (!isLoggedIn) for (const warning of this.#mismatch(this.#userAgent)) engine.warn(warning);
       return { isLoggedIn, host: visited[0], url };
     }
   }
 
-  async logIn(guess: string | undefined, patterns: string[], stored: StorageState): ReturnType<Driver['logIn']> {
+  async logIn(guess: string | undefined, stored: StorageState): ReturnType<Driver['logIn']> {
     this.#identity = identityOf(stored);
-    await this.#blockIcons(patterns);
     const context = await this.#newContext(undefined);
     try {
       await bounded(mirror(context, { everywhere: true }));
-      const login = await logIn(context, this.#options, { guess, patterns, timeoutMs: this.#timeoutMs });
+      const login = await logIn(context, this.#options, { guess, timeoutMs: this.#timeoutMs });
       this.#loginPage = 'lastUrl' in login ? frontPageOf(login.lastUrl) : undefined;
       return login;
     } finally {
@@ -176,11 +188,32 @@ export class PlaywrightDriver implements Driver {
     if (closing) await step('close a context', this.#timeoutMs, closing).catch(ignore);
   }
 
-  /** Closes the context, or gives it back to the test runner. Its refresh requests stay blocked. */
+  /** Closes the context, or gives it back to the test runner. */
   async dispose(): Promise<void> {
     if (this.#opened) this.context.close = this.#opened.close;
     if (!(this.#browser instanceof Lent)) await this.close();
-    await this.#icons.close();
+  }
+
+  #passCookieChanges(context: BrowserContext, engine: Engine): void {
+    const [add, clear] = [context.addCookies.bind(context), context.clearCookies.bind(context)];
+    const pass = (change: () => Promise<void>) => (this.#isWriting ? change() : engine.changeCookies(change));
+    context.addCookies = (cookies) => pass(() => add(cookies));
+    context.clearCookies = (filter) => pass(() => clear(filter));
+  }
+
+  /** Runs a task of the driver's own that sets cookies. */
+  async #write(task: () => Promise<void>): Promise<void> {
+    this.#isWriting = true;
+    await task().finally(() => (this.#isWriting = false));
+  }
+
+  #delayClose(page: Page): void {
+    const close = page.close.bind(page);
+    page.close = async (options) => {
+      // A tab of the package's own is closed inside a turn, which must not wait for itself.
+      if (!isOwnTab(page)) await this.#open.engine.settled();
+      await close(options);
+    };
   }
 
   #noteUserAgent(request: Request): void {
@@ -193,15 +226,11 @@ export class PlaywrightDriver implements Driver {
     return other ? [`The login was saved with ${other}, unlike this context. ${advice}`] : [];
   }
 
-  async #blockIcons(patterns: string[]): Promise<void> {
-    if (this.#options.exclusive || patterns.length > 0) await this.#icons.block();
-  }
-
   async #checkPage(page: Page, guess: string | undefined): Promise<boolean> {
     const { url, check = () => true, exclusive } = this.#options;
     const traffic = new Traffic(page);
     const rest = async (quietMs: number) => {
-      await this.#open.interceptor.drain();
+      await this.#open.engine.settled();
       await traffic.rest(quietMs);
     };
     await visit(page, url, guess);
@@ -215,10 +244,10 @@ export class PlaywrightDriver implements Driver {
   }
 
   /** An undefined `storageState` is named, so that Playwright Test does not put its own in. */
-  #newContext(storageState: StorageState | undefined, changes: BrowserContextOptions = {}): Promise<BrowserContext> {
+  #newContext(storageState: StorageState | undefined): Promise<BrowserContext> {
     const own = Object.entries(this.#options.context ?? {}).filter(([, value]) => value !== undefined);
-    const options = { ...this.#identity, ...Object.fromEntries(own), ...changes };
-    const opening = this.#browser.newContext({ ...options, storageState, serviceWorkers: 'block' });
+    const options = { serviceWorkers: 'block' as const, ...this.#identity, ...Object.fromEntries(own) };
+    const opening = this.#browser.newContext({ ...options, storageState });
     return step('open a context', this.#timeoutMs, opening);
   }
 }

@@ -2,7 +2,6 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { BrowserContext, Page, Request } from 'playwright-core';
-import { hostOf } from '../states.js';
 
 const POLL_MS = 20;
 /** A page that polls or streams never rests. */
@@ -15,12 +14,6 @@ export function frameOf(request: Request) {
   } catch {
     return undefined;
   }
-}
-
-/** The host of the document that has made a request, or an empty string. */
-export function pageHostOf(request: Request): string {
-  const url = frameOf(request)?.url();
-  return url?.startsWith('http') ? hostOf(url) : '';
 }
 
 export class Traffic {

@@ -7,10 +7,11 @@ from .._base import check_name
 from .._catalog import status
 from .._sharing.api import SessionApi, Snapshot
 from .._sharing.client import Sharing
+from .._sharing.scopes import enclosing
 from .._sharing.states import host_of, site_of, unique
 from .clients import ClientCookies
 from .cookies import Cookie, Key, is_first_party, key_of
-from .refreshes import check_refresh, is_behind
+from .refreshes import check_refresh, is_behind, rotation_warning
 
 
 @dataclass(frozen=True)
@@ -34,20 +35,24 @@ def _differences(before: dict[Key, Cookie], after: dict[Key, Cookie]) -> list[Ke
 class AsyncCookieJar:
     """Joins a client of requests or httpx to a stored login. `AsyncPSP.cookie_jar` makes it."""
 
-    def __init__(self, sharing: Sharing, api: SessionApi, base: Snapshot, cookies: ClientCookies) -> None:
+    def __init__(
+        self, sharing: Sharing, api: SessionApi, base: Snapshot, cookies: ClientCookies, token: str | None
+    ) -> None:
         self._sharing = sharing
         self._api = api
         self._base = base
         self._cookies = cookies
-        self._lock = sharing._enclosing(api.name)
-        self._opened_under = self._lock.token if self._lock else None
+        self._scope = enclosing(sharing.cluster, api.name)
+        self._opened_under = token
         cookies.attach(self._before)
 
     def _is_alone(self) -> bool:
-        return self._lock is not None and self._lock.token == self._opened_under
+        return bool(self._opened_under and self._scope and self._scope.is_open)
 
     def _before(self, url: str) -> object:
         check_refresh(self._api.name, self._base.sites, url, is_alone=self._is_alone())
+        if not self._is_alone() and (warning := rotation_warning(self._base.sites, url)):
+            self._api.warn(warning)
         identity = self._base.state.get("browserContext")
         return identity.get("userAgent") if isinstance(identity, dict) else None
 
@@ -115,4 +120,4 @@ async def open_jar(sharing: Sharing, name: str, client: object, *, create: bool)
     base = await api.load()
     for key, cookie in _cookies_in(base).items():
         cookies.put(key, cookie)
-    return AsyncCookieJar(sharing, api, base, cookies)
+    return AsyncCookieJar(sharing, api, base, cookies, await sharing.token_for(name))

@@ -3,11 +3,20 @@
 from .._errors import PSPError
 from .._sharing.api import Sites
 from .._sharing.patterns import matches
+from .._sharing.states import host_of, site_of
 
 
 def is_behind(sites: Sites, site: str) -> bool:
     """Whether a refresh has begun whose result the stored login lacks."""
     return any(it.refresh_state != "idle" or it.saved_generation < it.generation for it in sites.members(site))
+
+
+def rotation_warning(sites: Sites, url: str) -> str | None:
+    """The warning for a request whose cookie is known to rotate, so that the jar would spend it for all agents."""
+    site = site_of(host_of(url), sites.names)
+    if not sites.status(site).rotating:
+        return None
+    return f"{site} rotates its cookies, so a jar can log other agents out. Open, use and save the jar inside `lock`."
 
 
 def check_refresh(name: str, sites: Sites, url: str, *, is_alone: bool) -> None:

@@ -1,14 +1,16 @@
-"""`use`, `lock`, `refresh` and `report`. The modules have the names and rules of `src/sharing` in the npm package.
+"""`use`, `lock`, `refresh` and `report`.
 
-| modules                                | job                                                  |
-|----------------------------------------|------------------------------------------------------|
-| client                                 | joins the parts                                      |
-| runtime, queue                         | how the same coroutines wait with asyncio or without |
-| api, lock                              | the server's routes                                  |
-| states, answers, tokens, patterns      | pure rules                                           |
-| agent, logins, rotations, saves, copy  | the protocol of `use`, against `Driver`              |
-| renewal                                | the protocol of `refresh`                            |
-| playwright                             | `Driver` for Playwright                              |
+`use` runs the engine of the npm package (`js/src/sharing`, bundled as `_engine.cjs`) in a child process, the sidecar.
+The others need neither Playwright nor Node.js, and go through the sidecar only inside a `use` of their name.
+
+| modules                    | job                                                  |
+|----------------------------|------------------------------------------------------|
+| client, scopes             | join the parts, and find the enclosing lock or `use` |
+| runtime                    | how the same coroutines wait with asyncio or without |
+| sidecar, block, https      | the child process, its callbacks and its requests    |
+| playwright                 | the engine's `Driver` for Playwright                 |
+| api, lock, renewal         | the server's routes, and `refresh` without a browser |
+| states, patterns, options  | pure rules                                           |
 
 All times are in seconds, unless a name says otherwise.
 """

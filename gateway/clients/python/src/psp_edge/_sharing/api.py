@@ -4,18 +4,16 @@ import json
 import re
 import time
 import uuid
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from typing import Any
 
 from .._base import encode, load_request, whole_state
 from .._errors import Answer, PSPError, SessionNotFoundError
-from .._losses import lost_on_restore
 from .._retries import Cluster, Request
 from .._transport import send
 from .._types import Health, State
-from .._whole import WHOLE, without_ignored
-from .answers import SiteAnswer
+from .._whole import WHOLE
 from .runtime import Runtime
 from .states import empty_state, unique
 
@@ -40,9 +38,8 @@ class SiteStatus:
         self.saved_generation: int = members.get("savedGeneration", 0)
         self.refresh_state: str = members.get("refreshState", "idle")
         self.health: Health = members.get("health", "unknown")
-        self.reason: str = members.get("reason", "none")
-        self.is_last_good: bool = members.get("isLastGood", False)
         self.refresh: list[str] = members.get("refresh", [])
+        self.rotating: list[str] = members.get("rotating", [])
         self.group: list[str] = members.get("group", [])
 
 
@@ -74,8 +71,6 @@ class Snapshot:
     state: State
     version: str
     sites: Sites
-    warnings: list[str]
-    """What a browser will not get of it."""
 
 
 @dataclass(frozen=True)
@@ -99,8 +94,6 @@ class SessionApi:
         self.runtime = runtime
         self.name = name
         self.id: str | None = None
-        self.on_note: Callable[[str], None] = lambda _site: None
-        """Called before a site is noted as refreshing."""
         self._warn = warn
         self._warned: set[str] = set()
         self._has_answered = False
@@ -127,7 +120,7 @@ class SessionApi:
         for _ in range(_MAX_LOADS):
             sites = await self.inspect()
             if not sites.id:
-                return Snapshot(empty_state(), NO_VERSION, sites, [])
+                return Snapshot(empty_state(), NO_VERSION, sites)
             if sites.body.get("encrypted"):
                 raise PSPError(f'Session "{self.name}" is encrypted by its client, which hides its sites: use `lock`.')
             answer = await self._send(replace(request, id=sites.id))
@@ -136,21 +129,8 @@ class SessionApi:
                 break
         else:
             sites = await self.inspect(version)
-        # A missing answer is no loss here: the page gets it with its next refresh.
-        warnings = [it for it in without_ignored(answer.headers.get_list("psp-warning")) if "newest answer" not in it]
-        warnings += lost_on_restore(answer.body, request.query["version"])
         try:
-            return Snapshot(whole_state(json.loads(answer.body), answer), version, sites, warnings)
-        except ValueError:
-            raise answer.unexpected() from None
-
-    async def load_state(self) -> State:
-        """Loads the state without its sites. It does not wait for a cluster that fails."""
-        request = load_request(self.name, format="playwright", url=None, version=None)
-        request = replace(request, query={**request.query, **WHOLE})
-        answer = await self.runtime.send(self.cluster, replace(request, id=self.id, fails_fast=True))
-        try:
-            return whole_state(json.loads(answer.body), answer)
+            return Snapshot(whole_state(json.loads(answer.body), answer), version, sites)
         except ValueError:
             raise answer.unexpected() from None
 
@@ -161,11 +141,8 @@ class SessionApi:
         sites: list[str],
         *,
         base: str | None = None,
-        generations: dict[str, int] | None = None,
         keeps_on_conflict: bool = False,
         is_new_login: bool = False,
-        refresh: str | None = None,
-        group: Sequence[str] = (),
     ) -> SiteSaved:
         """Saves some sites of a state."""
         if not sites:
@@ -174,10 +151,7 @@ class SessionApi:
             "format": "playwright",
             "sites": ",".join(sites),
             "base": base,
-            "generations": ",".join(f"{site}:{number}" for site, number in (generations or {}).items()),
             "conflict": "keep" if keeps_on_conflict else None,
-            "refresh": refresh,
-            "group": ",".join(group),
         }
         request = self._request("PUT", "", state, token=token, query=query)
         prefer = "return=minimal, new-login" if is_new_login else "return=minimal"
@@ -187,9 +161,9 @@ class SessionApi:
             self.warn(warning)
         return SiteSaved(_version_in(answer), members.get("kept", []))
 
-    async def acquire(self, ticket: str, *, ttl: float, wait: float, holder: str) -> str:
+    async def acquire(self, ticket: str, settings: dict[str, Any]) -> str:
         """Returns the token. Calls with one `ticket` keep their place in the queue."""
-        request = self._request("POST", "/lock", {"ttlSeconds": ttl, "waitSeconds": wait, "holder": holder})
+        request = self._request("POST", "/lock", settings)
         answer = await self._send(replace(request, idempotency_key=ticket))
         token = answer.members().get("token")
         if not isinstance(token, str):
@@ -203,32 +177,31 @@ class SessionApi:
     async def release(self, token: str) -> None:
         await self.runtime.send(self.cluster, self._request("DELETE", "/lock", token=token))
 
-    async def configure(self, site: str, **lists: list[str]) -> Sites:
-        return await self._sites(self._request("PATCH", "/sites", {"site": site, **lists}))
-
     async def report(self, site: str, status: str, version: str | None) -> Sites:
         body = {"site": site, "status": status} | ({} if version is None else {"version": version})
         return await self._sites(self._request("POST", "/health", body))
 
-    async def answers(self, site: str, after: int) -> Sites:
-        """The sites, with the stored answers of one after a generation."""
-        return await self._sites(self._request("GET", "/refresh", query={"site": site, "after": str(after)}))
-
     async def site_of(self, host: str) -> str:
         """The site of a host. Only the server has the Public Suffix List."""
-        return str((await self.answers(host, _AFTER_ALL_GENERATIONS)).body.get("site", host))
+        request = self._request("GET", "/refresh", query={"site": host, "after": str(_AFTER_ALL_GENERATIONS)})
+        return str((await self._sites(request)).body.get("site", host))
 
     async def begin_refresh(self, token: str, site: str, generation: int) -> Sites:
-        self.on_note(site)
         body = {"site": site, "generation": generation}
         return await self._sites(self._request("POST", "/refresh", body, token=token))
 
-    async def store_answer(self, token: str, site: str, answer: SiteAnswer) -> Sites:
-        body = {"site": site, "answer": answer.to_json()}
-        return await self._sites(self._request("PUT", "/refresh", body, token=token))
-
     async def cancel_refresh(self, token: str, site: str) -> Sites:
         return await self._sites(self._request("DELETE", "/refresh", token=token, query={"site": site}))
+
+    async def resume(self, token: str, site: str) -> None:
+        """Ends the interruption of a refresh, so that its token gets one more try. An older server leaves it."""
+        try:
+            await self._sites(
+                self._request("DELETE", "/refresh", token=token, query={"site": site, "interrupted": "true"})
+            )
+        except PSPError as error:
+            if error.code != "refresh_interrupted":
+                raise
 
     def _request(
         self,

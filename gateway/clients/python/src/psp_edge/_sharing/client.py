@@ -1,106 +1,82 @@
 """Joins the parts of `use`, `lock`, `refresh` and `report` for one client."""
 
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager
-from contextvars import ContextVar
-from dataclasses import dataclass, replace
-from functools import partial
+import math
+import weakref
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, asynccontextmanager
+from dataclasses import replace
 from typing import Any
 
-from .._base import check_name
+from .._base import check_name, format_version
 from .._errors import Answer, PSPError
 from .._retries import Cluster, Request
 from .._types import HeldLock, LockOptions, Reported, State
-from .agent import Agent
 from .api import SessionApi
-from .copy import WorkingCopy
-from .driver import Capture
-from .lock import Lock
-from .logins import Parts, Settings
+from .block import Block
+from .https import Https
+from .lock import Lock, lock_settings
 from .options import UseOptions, check_callbacks, hosts_in
 from .playwright.driver import Lent, PlaywrightDriver
-from .renewal import refresh
-from .runtime import Runtime
-from .states import host_of, site_of
+from .playwright.link import linked
+from .renewal import checked, refresh
+from .runtime import Runtime, Task
+from .scopes import Scope, enclosing, inside
+from .sidecar import Sidecar, numbers, present, started
 
 
-@dataclass(frozen=True)
-class _Scope:
-    owner: Cluster | str
-    """One client, or the identity of all clients with the same nodes and key."""
-    name: str
-    lock: Lock
-    agent: Agent | None
-
-    def is_for(self, cluster: Cluster, name: str) -> bool:
-        return self.name == name and self.owner in (cluster, cluster.identity)
-
-
-_scopes: ContextVar[tuple[_Scope, ...]] = ContextVar("psp_edge_locks", default=())
-"""The locks in whose blocks the present code runs, the innermost first."""
-_agents: ContextVar[tuple[_Scope, ...]] = ContextVar("psp_edge_agents", default=())
-"""The agents, except exclusive ones, in whose work the present code runs."""
-
-
-@dataclass(frozen=True)
 class Sharing:
-    cluster: Cluster
-    runtime: Runtime
-    warn: Callable[[str, list[str]], object]
+    def __init__(self, cluster: Cluster, runtime: Runtime, warn: Callable[[str, list[str]], object]) -> None:
+        self.cluster, self.runtime, self.warn = cluster, runtime, warn
+        self._id = next(numbers)
+        self._known_to: weakref.WeakSet[Sidecar] = weakref.WeakSet()
 
     @asynccontextmanager
     async def use(
         self, name: str, browser: Any, options: UseOptions, locking: LockOptions | None
     ) -> AsyncIterator[Any]:
-        api = self._api(name)
+        check_name(name)
         if not hasattr(browser, "new_context"):
             raise PSPError(
                 "`use` needs a Playwright browser, as `chromium.launch()` returns it: not a context, a page or "
                 "`chromium` itself. Other tools have `lock` and `refresh`."
             )
-        is_lent, login = isinstance(browser, Lent), options.login
-        settings = Settings(
-            sites=[] if options.sites is None else hosts_in("sites", options.sites),
-            group=[] if options.group is None else hosts_in("group", options.group),
-            refresh=options.refresh,
-            host=options.url and host_of(options.url),
-            has_check=options.check is not None,
-            has_login=login is not None,
-            may_start_empty=options.create,
-            is_unverified=not (options.check or login or options.wait_for_login or is_lent),
-            is_exclusive=options.exclusive,
-            wait_for_login=options.wait_for_login,
-        )
-        lock = self._lock(api, locking)
-        if login:
+        is_lent = isinstance(browser, Lent)
+        real = browser.browser if is_lent else browser
+        traits = {"hasCheck": bool(options.check), "hasLogin": bool(options.login), "isLent": is_lent}
+        args = {"options": options.for_engine(), "traits": traits, "lock": lock_settings(locking or {})}
 
-            async def log_in(page: object) -> None:
-                with self._inside(name, lock):
-                    await self.runtime.call(login, page)
+        async def log_in(scope: int, **args: Any) -> object:
+            with self._inside(name, sidecar, scope):
+                return await driver.log_in(**args)
 
-            options = replace(options, login=self.runtime.expose(log_in))
-        driver = PlaywrightDriver(self.runtime, browser, options, self.cluster.timeout)
-        agent = Agent(Parts(api, lock, WorkingCopy(api), driver, settings))
-        with self.runtime.using(browser.browser if is_lent else browser):
-            try:
-                async with agent.run():
-                    # A test cannot reach the client of its fixture.
-                    is_for_all = is_lent or not options.exclusive
-                    with self._inside(name, lock, None if options.exclusive else agent, is_for_all=is_for_all):
-                        yield driver.context
-            finally:
-                await driver.dispose()
+        with self.runtime.using(real):
+            sidecar, handlers = started(real, Https()), dict[str, Task](log_in=log_in)
+            block = self._block(name, sidecar, handlers)
+            driver = PlaywrightDriver(self.runtime, browser, options, self.cluster.timeout, block)
+            handlers |= {it: getattr(driver, it) for it in driver.METHODS}
+            args |= self._place(name, sidecar) | {"browserType": real.browser_type.name}
+            async with linked(self.runtime, real, sidecar) as link:
+                try:
+                    async with block.around("use", link=link, **args) as work:
+                        with self._inside(name, sidecar, work["scope"]):
+                            yield driver.context
+                finally:
+                    await driver.dispose()
 
     @asynccontextmanager
     async def lock(self, name: str, options: LockOptions) -> AsyncIterator[HeldLock]:
-        lock = self._lock(self._api(name), options)
-        async with lock.hold_throughout() as held:
-            # The block may wait for a page whose refresh needs the lock.
-            for agent in _agents.get():
-                if agent.is_for(self.cluster, name):
-                    agent.lock.borrow_from(lock)
-            with self._inside(name, lock):
-                yield held
+        api, scope = self._api(name), enclosing(self.cluster, name)
+        # Inside a `use`, the block may wait for a page whose request needs a turn. So the engine must have the lock.
+        if scope and (sidecar := scope.sidecar):
+            block = self._block(name, sidecar, {})
+            async with block.around("lock", lock=lock_settings(options), **self._place(name, sidecar)) as work:
+                with self._inside(name, sidecar, work["scope"]):
+                    yield HeldLock(work["token"], block.lost)
+        else:
+            lock = Lock(api, options, scope.lock if scope else None)
+            async with lock.hold_throughout() as held:
+                with inside(Scope(self.cluster, name, lock)):
+                    yield held
 
     async def refresh(
         self,
@@ -110,17 +86,26 @@ class Sharing:
         login: Callable[[], object] | None,
         locking: LockOptions | None,
     ) -> State:
-        api = self._api(name)
+        api, scope = self._api(name), enclosing(self.cluster, name)
         if not callable(renew):
             raise PSPError(f"The second argument of `refresh` is of type {type(renew).__name__}: pass a function.")
         check_callbacks(login=login)
         host = None if site is None else hosts_in("site", [site])[0]
-        lock = self._lock(api, locking)
-        for scope in _agents.get():
-            if scope.agent and scope.is_for(self.cluster, name):
-                renew = self.runtime.expose(partial(scope.agent.renew, renew))
-        with self._inside(name, lock):
-            return await refresh(api, lock, renew, host, login)
+        if not (scope and (sidecar := scope.sidecar)):
+            lock = Lock(api, locking or {}, scope.lock if scope else None)
+            with inside(Scope(self.cluster, name, lock)):
+                return await refresh(api, lock, renew, host, login)
+
+        def handler(callback: Any) -> Task:
+            async def run(scope: int, **args: State) -> State:
+                with self._inside(name, sidecar, scope):
+                    return checked(await self.runtime.call(callback, *args.values()))
+
+            return run
+
+        block = self._block(name, sidecar, {"renew": handler(renew), "login": handler(login)})
+        args = {"site": host, "hasLogin": bool(login), "lock": lock_settings(locking or {})}
+        return checked(await block.run("refresh", **args, **self._place(name, sidecar)))
 
     async def report(self, name: str, site: str, status: str, version: str | None) -> Reported:
         [host] = hosts_in("site", [site])
@@ -128,62 +113,55 @@ class Sharing:
         site = sites.body.get("site", host)
         return Reported(site, sites.status(site).health, sites.body.get("ignored", False))
 
-    async def write(
-        self,
-        request: Request,
-        sites: Sequence[str] | None = None,
-        base: str | None = None,
-        captured: Capture | None = None,
-    ) -> Answer:
-        """Sends a save or a deletion, with the token of the lock in whose block the caller runs."""
-        query = {} if sites is None else {"sites": ",".join(hosts_in("sites", sites))}
-        if base is not None:
-            query["base"] = base
+    async def write(self, request: Request, sites: Sequence[str] | None = None, base: str | None = None) -> Answer:
+        """Sends a write, with the token of the lock in whose block the caller runs."""
+        query = present(sites=None if sites is None else ",".join(hosts_in("sites", sites)), base=base)
         # An older server would ignore the query and replace all sites, so it is asked first.
         if query:
             await self._api(request.name).inspect()
-        lock = self._enclosing(request.name)
-        if lock and lock.noted_by_others and request.method == "PUT":
-            await self._check_save(request.name, lock.noted_by_others, sites)
-        headers = {"PSP-Lock": lock.token} if lock and lock.token else {}
-        request = replace(request, query=request.query | query, headers=request.headers | headers)
-        answer = await self.runtime.send(self.cluster, request)
-        if lock and request.method == "DELETE":
-            lock.note_deletion()
-        elif lock:
-            await lock.note_save(captured)
+        token, scope = await self.token_for(request.name), enclosing(self.cluster, request.name)
+        headers = request.headers | ({"PSP-Lock": token} if token else {})
+        answer = await self.runtime.send(self.cluster, replace(request, query=request.query | query, headers=headers))
+        if request.method == "DELETE" and scope and scope.lock:
+            scope.lock.note_deletion()
+        elif request.method == "DELETE" and scope and scope.sidecar:
+            scope.sidecar.notify("noteDeletion", **self._place(request.name, scope.sidecar))
         return answer
 
-    async def _check_save(self, name: str, noted: list[str], named: Sequence[str] | None) -> None:
-        """Refuses a save that would remove a refresh's note. The server cannot tell, since both have one token."""
-        sites = await self._api(name).inspect()
-        saved = sites.with_groups(site_of(it, sites.names) for it in hosts_in("sites", named)) if named else noted
-        for site in noted:
-            if site in saved and sites.status(site).refresh_state == "refreshing":
-                raise PSPError(
-                    f'Session "{name}" was not saved: a refresh of {site} under this lock has no stored answer, so its '
-                    "token may be spent. Let the refresh end. If it has failed, save a new login after this lock.",
-                    code="refresh_interrupted",
-                )
+    async def token_for(self, name: str) -> str | None:
+        scope = enclosing(self.cluster, name)
+        if not (scope and scope.sidecar):
+            return scope.lock.token if scope and scope.lock else None
+        token: str | None = await self._block(name, scope.sidecar, {}).run(
+            "tokenFor", **self._place(name, scope.sidecar)
+        )
+        return token
 
-    def _enclosing(self, name: str) -> Lock | None:
-        own = (it.lock for it in _scopes.get() if it.is_for(self.cluster, name))
-        return next((lock for lock in own if lock.token), None)
+    def _place(self, name: str, sidecar: Sidecar) -> dict[str, Any]:
+        """Tells the sidecar which client calls, and from where."""
+        cluster, scope = self.cluster, enclosing(self.cluster, name)
+        if sidecar not in self._known_to:
+            self._known_to.add(sidecar)
+            weakref.finalize(self, sidecar.notify, "forget", client=self._id)
+        client = present(
+            id=self._id,
+            endpoint=cluster.endpoints.given,
+            apiKey=cluster.key,
+            timeoutMs=math.ceil(cluster.timeout * 1000),
+            attempts=None if cluster.is_patient else cluster.attempts,
+            discovery=cluster.discovers,
+            cacheBytes=cluster.cache_bytes,
+            playwrightVersion=format_version(),
+        )
+        number = scope.number if scope and scope.sidecar is sidecar else None
+        return {"client": client, "name": name, "scope": number, "token": scope and scope.lock and scope.lock.token}
 
-    @contextmanager
-    def _inside(self, name: str, lock: Lock, agent: Agent | None = None, *, is_for_all: bool = False) -> Iterator[None]:
-        scope = _Scope(self.cluster.identity if is_for_all else self.cluster, name, lock, agent)
-        scopes = _agents if agent else _scopes
-        scopes.set((scope, *scopes.get()))
-        try:
-            yield
-        finally:
-            # `reset` would fail in a fixture that ends in another task than it began in.
-            scopes.set(tuple(it for it in scopes.get() if it is not scope))
+    def _inside(self, name: str, sidecar: Sidecar, number: int) -> AbstractContextManager[None]:
+        return inside(Scope(self.cluster.identity, name, sidecar=sidecar, number=number))
+
+    def _block(self, name: str, sidecar: Sidecar, handlers: Mapping[str, Task]) -> Block:
+        return Block(sidecar, self.runtime, handlers, lambda warning: self.warn(name, [warning]))
 
     def _api(self, name: str) -> SessionApi:
         check_name(name)
         return SessionApi(self.cluster, self.runtime, name, self.warn)
-
-    def _lock(self, api: SessionApi, options: LockOptions | None) -> Lock:
-        return Lock(api, options or {}, self._enclosing(api.name))

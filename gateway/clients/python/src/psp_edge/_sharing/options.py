@@ -63,3 +63,11 @@ class UseOptions:
             raise PSPError(
                 "`context` must be a dict of options for new_context, without storage_state: the session is the state."
             )
+
+    def for_engine(self) -> dict[str, object]:
+        """The engine's `UseOptions`. The callbacks and `context` stay with the driver."""
+        lists = {"sites": self.sites, "group": self.group}
+        options: dict[str, object] = {name: hosts_in(name, it) for name, it in lists.items() if it is not None}
+        options |= {name: it for name, it in {"refresh": self.refresh, "url": self.url}.items() if it is not None}
+        flags = {"create": bool(self.create), "exclusive": bool(self.exclusive)}
+        return {**options, **flags, "waitForLogin": self.wait_for_login}

@@ -41,9 +41,3 @@ def matches(pattern: str, url: str) -> bool:
     """Whether a pattern matches a URL, with its query or without."""
     expression = compile_glob(pattern)
     return bool(expression and (expression.fullmatch(url) or expression.fullmatch(endpoint_of(url))))
-
-
-def wildcard_of(pattern: str) -> str:
-    """A wildcard of Chromium that matches at least the URLs of a pattern: its longest plain part after the origin."""
-    parts = re.split(r"\*+/?|[?\\]", re.sub(r"^https?://[^/*{]+|\{.*\}", "*", pattern))
-    return f"*{max(parts, key=len)}*"

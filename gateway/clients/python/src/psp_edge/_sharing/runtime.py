@@ -1,28 +1,37 @@
 """Runs the protocol's coroutines for both clients. For the synchronous one they block, and never suspend.
 
-Synchronous Playwright runs each route handler in a greenlet, and only while the thread is in one of its calls. So
-inside `use`, each wait of the package is such a call, and the user's calls do not return while a handler has a lock.
+Synchronous Playwright runs its event loop only while the thread is in one of its calls. So inside `use`, each wait of
+the package is such a call, and the sidecar's calls run in greenlets beside the user's.
 """
 
 import asyncio
+import contextvars
 import inspect
 import sys
 import threading
 import time
-from collections.abc import Callable, Coroutine, Iterator
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager, nullcontext
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from concurrent.futures import Future
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    asynccontextmanager,
+    contextmanager,
+    nullcontext,
+    suppress,
+)
 from typing import Any, Protocol, TypeVar
 
 from .._attach import Step, browser_failed, drive, run, run_async
 from .._errors import Answer, PSPError
-from .._limits import TaskFactory, limit, within
+from .._limits import limit, within
 from .._retries import Cluster, Request
 from .._tabs import done
 from .._transport import send, send_async
 
 T = TypeVar("T")
 Task = Callable[..., Coroutine[Any, Any, Any]]
-POLL = 0.01
+_POLL = 0.01
 _CALL_TIMEOUT = 30.0
 
 
@@ -32,6 +41,9 @@ class Runtime(Protocol):
     async def send(self, cluster: Cluster, request: Request) -> Answer: ...
 
     async def sleep(self, seconds: float) -> None: ...
+
+    async def wait(self, future: Future[Any]) -> None:
+        """Waits for a future of another thread."""
 
     async def step(self, context: object, step: Step[T], timeout: float) -> T:
         """Reads or writes a context."""
@@ -45,14 +57,23 @@ class Runtime(Protocol):
     def expose(self, task: Task) -> Callable[..., Any]:
         """A function that Playwright or the user can call."""
 
-    def spawn(self, task: Task) -> None:
-        """Begins a task that raises nothing, and that ends with its page."""
+    def spawner(self) -> Callable[[Task], object]:
+        """A function with which any thread begins a task on this thread's event loop. The task must raise nothing."""
 
     def using(self, browser: Any) -> AbstractContextManager[None]:
         """Surrounds a `use`."""
 
-    def locking(self) -> AbstractContextManager[None]:
-        """Surrounds the time in which the caller waits for a lock or has it."""
+
+async def _until_done(future: Future[Any]) -> None:
+    """`asyncio.wrap_future` would pass a cancellation on, and fail once the loop is closed."""
+    loop, event = asyncio.get_running_loop(), asyncio.Event()
+
+    def wake(_future: object) -> None:
+        with suppress(RuntimeError):
+            loop.call_soon_threadsafe(event.set)
+
+    future.add_done_callback(wake)
+    await event.wait()
 
 
 class AsyncRuntime:
@@ -66,6 +87,9 @@ class AsyncRuntime:
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
+
+    async def wait(self, future: Future[Any]) -> None:
+        await _until_done(future)
 
     async def step(self, context: object, step: Step[T], timeout: float) -> T:
         return await run_async(context, step, timeout)
@@ -86,17 +110,19 @@ class AsyncRuntime:
     def expose(self, task: Task) -> Callable[..., Any]:
         return task
 
-    def spawn(self, task: Task) -> None:
-        running = asyncio.create_task(task())
-        self._tasks.add(running)
-        running.add_done_callback(self._tasks.discard)
+    def spawner(self) -> Callable[[Task], object]:
+        loop, context = asyncio.get_running_loop(), contextvars.copy_context()
+
+        def begin(task: Task) -> None:
+            running = loop.create_task(task())
+            self._tasks.add(running)
+            running.add_done_callback(self._tasks.discard)
+
+        return lambda task: loop.call_soon_threadsafe(begin, task, context=context)
 
     def using(self, browser: Any) -> AbstractContextManager[None]:
         if hasattr(browser, "_sync"):
             raise PSPError("This browser is of Playwright's sync API: use PSP.")
-        return nullcontext()
-
-    def locking(self) -> AbstractContextManager[None]:
         return nullcontext()
 
 
@@ -104,61 +130,37 @@ class _Thread(threading.local):
     def __init__(self) -> None:
         self.browsers: list[Any] = []
         """The browser of each open `use`. They have one event loop."""
-        self.lockers: list[object] = []
-        """The greenlets that wait for a lock or have it."""
-        self.task_factory: Any = None
-        """What the loop had before the first `use`."""
+
+    def run(self, call: Coroutine[Any, Any, T]) -> T:
+        """Runs a coroutine on that loop."""
+        # After a Ctrl-C in the loop, an older Playwright would spin forever.
+        if self.browsers[-1]._dispatcher_fiber.dead:
+            call.close()
+            raise PSPError("Playwright has stopped before the work has ended.", code="browser_failed")
+        result: T = self.browsers[-1]._sync(call)
+        return result
 
 
 _thread = _Thread()
-
-
-def _current_greenlet() -> object:
-    """None for the thread's own greenlet, also before Playwright has imported the module."""
-    current = sys.modules["greenlet"].getcurrent() if "greenlet" in sys.modules else None
-    return current if current is not None and current.parent is not None else None
-
-
-async def _outlast_locks(call: Coroutine[Any, Any, T]) -> T:
-    """Otherwise a refresh would stand still, and stop all other agents, for as long as the user does other things."""
-    waits = True
-    try:
-        return await call
-    except (asyncio.CancelledError, GeneratorExit, KeyboardInterrupt):
-        waits = False
-        raise
-    finally:
-        while waits and _thread.lockers:  # noqa: ASYNC110 (the list also serves threads without a loop)
-            await asyncio.sleep(POLL)
-
-
-class _DelayedCalls(TaskFactory):
-    """Playwright makes a task for each call. If the user has a lock, a handler may be waiting for that one."""
-
-    def __init__(self, loop: Any) -> None:
-        super().__init__(loop)
-        self._user = _current_greenlet()
-
-    def wrap(self, call: Any) -> Any:
-        # The wait for a handler's lock does not count towards the call's limit.
-        call = super().wrap(call)
-        return _outlast_locks(call) if _current_greenlet() is self._user and self._user not in _thread.lockers else call
 
 
 class SyncRuntime:
     """For `PSP`. Playwright has no public way to wait without a page, so this uses its `_sync` and `_loop`."""
 
     async def send(self, cluster: Cluster, request: Request) -> Answer:
-        if not _thread.browsers:
-            return send(cluster, request)
-        answer: Answer = _thread.browsers[-1]._sync(send_async(cluster, request))
-        return answer
+        return _thread.run(send_async(cluster, request)) if _thread.browsers else send(cluster, request)
 
     async def sleep(self, seconds: float) -> None:
         if _thread.browsers:
-            _thread.browsers[-1]._sync(asyncio.sleep(seconds))
+            _thread.run(asyncio.sleep(seconds))
         else:
             time.sleep(max(0, seconds))  # noqa: ASYNC251 (this runtime blocks)
+
+    async def wait(self, future: Future[Any]) -> None:
+        if _thread.browsers:
+            _thread.run(_until_done(future))
+        else:
+            future.result()
 
     async def step(self, context: object, step: Step[T], timeout: float) -> T:
         return run(context, step, timeout)
@@ -180,34 +182,45 @@ class SyncRuntime:
     def expose(self, task: Task) -> Callable[..., Any]:
         return lambda *arguments, **options: drive(task(*arguments, **options))
 
-    def spawn(self, task: Task) -> None:
-        # A greenlet returns to the one that has made it, which must be the loop's.
-        if _thread.browsers:
-            _thread.browsers[-1]._loop.call_soon(lambda: sys.modules["greenlet"].greenlet(self.expose(task)).switch())
+    def spawner(self) -> Callable[[Task], object]:
+        loop, context = _thread.browsers[-1]._loop if _thread.browsers else None, contextvars.copy_context()
+
+        def begin(task: Task) -> None:
+            # A greenlet returns to the one that has made it, which must be the loop's.
+            greenlet = sys.modules["greenlet"].greenlet(self.expose(task))
+            greenlet.gr_context = context.copy()
+            greenlet.switch()
+
+        return lambda task: loop and loop.call_soon_threadsafe(begin, task)
 
     @contextmanager
     def using(self, browser: Any) -> Iterator[None]:
         if not hasattr(browser, "_sync"):
             raise PSPError("This browser is not of Playwright's sync API: use AsyncPSP.")
-        if not _thread.browsers:
-            _thread.task_factory = browser._loop.get_task_factory()
-            browser._loop.set_task_factory(_DelayedCalls(browser._loop))
         _thread.browsers.append(browser)
         try:
             yield
         finally:
             _thread.browsers.remove(browser)
-            if not _thread.browsers:
-                browser._loop.set_task_factory(_thread.task_factory)
 
-    @contextmanager
-    def locking(self) -> Iterator[None]:
-        lockers, locker = _thread.lockers, _current_greenlet()
-        lockers.append(locker)
+
+class Queue:
+    """A mutex for tasks, greenlets or threads, in the order in which they come. It is not re-entrant."""
+
+    def __init__(self, runtime: Runtime) -> None:
+        self._runtime = runtime
+        self._tickets: list[object] = []
+
+    @asynccontextmanager
+    async def turn(self) -> AsyncIterator[None]:
+        ticket = object()
+        self._tickets.append(ticket)
         try:
+            while self._tickets[0] is not ticket:
+                await self._runtime.sleep(_POLL)
             yield
         finally:
-            lockers.remove(locker)
+            self._tickets.remove(ticket)
 
 
 class Blocking(AbstractContextManager[T, None]):

@@ -67,12 +67,6 @@ def part_of(state: State, has: HostFilter) -> State:
     }
 
 
-def splice(state: State, source: State, takes: HostFilter) -> State:
-    """`state`, with some hosts as they are in `source`."""
-    kept, taken = part_of(state, lambda host: not takes(host)), part_of(source, takes)
-    return {name: kept[name] + taken[name] for name in kept}
-
-
 def _cookie_key(cookie: dict[str, Any]) -> tuple[str, ...]:
     return (_owner_of(cookie), cookie.get("domain", ""), cookie.get("path", "/"), cookie["name"])
 
@@ -98,16 +92,6 @@ def is_empty(state: State) -> bool:
 def is_same(one: State, other: State) -> bool:
     """Whether two states have the same names and values."""
     return content_of(one) == content_of(other)
-
-
-def new_values(state: State, earlier: State) -> set[str]:
-    """The values of the entries that `earlier` lacks, or has with another value."""
-    return {value for _place, value in content_of(state).items() - content_of(earlier).items()}
-
-
-def supersedes(state: State, earlier: State) -> bool:
-    """Whether `state` has a value in each place in which `earlier` has one."""
-    return content_of(earlier).keys() <= content_of(state).keys()
 
 
 def is_prolonged(state: State, earlier: State) -> bool:

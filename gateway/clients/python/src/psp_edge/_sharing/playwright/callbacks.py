@@ -8,16 +8,11 @@ from typing import Any
 
 from ..._browser import capture
 from ..._errors import PSPError
-from ..._session_storage import mirror
-from ..._tabs import done, origins_of
-from ..driver import NewLogin
+from ..._tabs import ask, attempt, done, origins_of, unload
 from ..options import UseOptions
-from ..patterns import matches
-from ..reasons import redacted
+from ..patterns import endpoint_of
 from ..runtime import Runtime
-from ..states import host_of, unique
-from .guard import guard_script
-from .routes import attempt
+from ..states import host_of
 from .traffic import Traffic, frame_of
 
 _RECHECK_QUIET = (0.1, 0.3, 0.7)
@@ -26,6 +21,14 @@ _RECHECK = 5.0
 """A page may render late without any request, so a false `check` is repeated for at least this long."""
 QUIET = 0.15
 """The time in which a page stores an answer or sends its next request."""
+_FRAME_TIMEOUT_MS = 1_000
+_READ_FRAME = """() => ({ origin: location.origin,
+  localStorage: Object.entries(localStorage).map(([name, value]) => ({ name, value })) })"""
+
+
+def _redacted(url: str) -> str:
+    """A URL for a message. Its user, parameters and fragment may be secret."""
+    return re.sub(r"(?s)(?<=//)[^/?#]*@|[;?#].*", "", url)
 
 
 def visits_of(source: Any) -> list[str]:
@@ -63,7 +66,7 @@ class Callbacks:
             await attempt(page.wait_for_url, re.compile("^chrome-error:"), timeout=1_000)
             return
         if response and (response.status >= 500 or response.status == 429):
-            fact = f"{redacted(address)} answered with status {response.status}"
+            fact = f"{_redacted(address)} answered with status {response.status}"
             raise PSPError(f"{fact}, so the login is unknown. Try again later.", code="site_failed")
 
     async def new_page(self, context: Any) -> Any:
@@ -103,55 +106,38 @@ class Callbacks:
                 return True
         return False
 
-    async def log_in(self, context: Any, guess: str | None, patterns: list[str]) -> NewLogin | str:
-        """Logs in, in a clean context, and closes it. No other agent has this login yet, so its refreshes go out."""
+    async def log_in(self, context: Any, guess: str | None) -> dict[str, object]:
+        """Logs in, in a clean context. No other agent has this login yet, so its refreshes go out as they are."""
         traffic, visited = Traffic(self._runtime, context), visits_of(context)
-        refreshed: list[str] = []
-        blocked: list[Any] = []
-        is_sealed = False
+        requested: dict[str, None] = {}
+        uses_proofs = False
 
-        def is_refresh(url: str) -> bool:
-            return any(matches(pattern, url) for pattern in patterns)
+        def note(request: Any) -> None:
+            nonlocal uses_proofs
+            uses_proofs |= "dpop" in request.headers
+            if request.resource_type in ("document", "fetch", "xhr"):
+                requested[endpoint_of(request.url)] = None
 
-        async def on_route(route: Any, request: Any) -> None:
-            refreshed.append(host_of(request.url))
-            if is_sealed:
-                traffic.forget(request)
-                blocked.append(route)
-            else:
-                await attempt(route.fallback)
-
-        async def rest(quiet: float) -> None:
-            """A navigation or a capture in the middle of a refresh would keep the spent token."""
-            end = time.monotonic() + self._timeout
-            while time.monotonic() < end:
-                await traffic.rest(quiet)
-                if not any(is_refresh(request.url) for request in traffic.running):
-                    return
-            raise PSPError("The site did not answer a refresh during `login`. Try again later.", code="site_failed")
-
-        try:
-            await self._runtime.bounded(lambda: mirror(context, everywhere=True))
-            if patterns:
-                await self._runtime.bounded(lambda: context.add_init_script(guard_script(patterns)))
-                await self._runtime.bounded(lambda: context.route(is_refresh, self._runtime.expose(on_route)))
-            page = await self.new_page(context)
-            await self.visit(page, guess)
-            if self._options.login:
-                await self._call("login", self._options.login, page)
-            await rest(QUIET)
-            self.login_page = next(iter(origins_of([page.url])), None)
-            if self._options.check:
-                # The same tab, because two tabs could each send the token. `check` may navigate, too.
-                await self.visit(page, guess or self.login_page)
-                await rest(QUIET)
-                if not await self.passes(page, rest):
-                    return re.sub(r"[?#].*|(?<=//)[^/?#]*@", "", page.url)
-            is_sealed = True
-            await rest(QUIET)
-            read = await self._runtime.step(context, lambda target: capture(target, []), self._timeout)
-            return NewLogin(read.state, visited, unique(refreshed))
-        finally:
-            await self.close(context, context.close)
-            for route in blocked:
-                await attempt(self._runtime.bounded, route.abort)
+        context.on("request", note)
+        page = await self.new_page(context)
+        await self.visit(page, guess)
+        if self._options.login:
+            await self._call("login", self._options.login, page)
+        # A navigation or a capture in the middle of a refresh would keep the spent token.
+        await traffic.rest(QUIET)
+        self.login_page = next(iter(origins_of([page.url])), None)
+        if self._options.check:
+            # The same tab, because two tabs could each send the token. `check` may navigate, too.
+            await self.visit(page, guess or self.login_page)
+            await traffic.rest(QUIET)
+            if not await self.passes(page, traffic.rest):
+                return {"failedAt": _redacted(page.url)}
+        await traffic.rest(QUIET)
+        frames = [it for tab in context.pages for it in tab.frames if it.parent_frame and origins_of([it.url])]
+        framed = [found for frame in frames if (found := await ask(frame, _READ_FRAME, _FRAME_TIMEOUT_MS))]
+        # A page that goes on running could spend the token that is saved.
+        for tab in context.pages:
+            await unload(tab)
+        read = await self._runtime.step(context, lambda target: capture(target, []), self._timeout)
+        seen = {"visited": visited, "requested": list(requested), "framed": framed, "usesProofs": uses_proofs}
+        return {"state": read.state, **seen}

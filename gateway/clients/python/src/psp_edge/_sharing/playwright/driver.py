@@ -1,35 +1,33 @@
-"""The protocol's `Driver` for a Playwright browser: one context for the work, and a clean one for each login."""
+"""The `Driver` of `js/src/sharing/driver.ts`: one context for the work, and a clean one for each login."""
 
-import functools
 from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager
+from contextlib import nullcontext
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any
 
-from ..._attach import playwright_version
-from ..._base import encode
+from ..._base import encode, format_version
 from ..._browser import read_storage
 from ..._errors import PSPError
 from ..._identity import Identity, context_options, differences, identity_of, read_identity
 from ..._losses import lost_on_capture
-from ..._restore import replace_cookies, rewrite
+from ..._restore import rewrite
 from ..._session_storage import folded, mirror
+from ..._tabs import attempt, done, own_tabs, unload
 from ..._types import State
-from ..driver import Checked, Interceptor, NewLogin
+from ..block import Block
 from ..options import UseOptions
 from ..runtime import Runtime
-from ..states import HostFilter, host_of, is_empty, is_same, part_of, splice
+from ..sidecar import present
+from ..states import HostFilter, host_of, is_empty, within
 from .callbacks import QUIET, Callbacks, visits_of
-from .icons import Icons
-from .requests import Requests
-from .routes import unload
+from .calls import pass_calls
 from .traffic import Traffic
 
 _MAX_CHECKS = 10
 """How often `check` begins again because a restore has replaced its page."""
-_BLOCK_WORKERS = "if (self.ServiceWorkerContainer) ServiceWorkerContainer.prototype.register = async () => {};"
-"""What `service_workers="block"` does, for a context that exists already."""
-_playwright_version = functools.cache(playwright_version)
+_is_writing = ContextVar("psp_edge_is_writing", default=False)
+"""Whether the driver itself sets cookies. Each call of the engine has a context of its own."""
 
 
 @dataclass(frozen=True)
@@ -48,15 +46,15 @@ async def _stay_open(**_options: object) -> None:
 
 
 class PlaywrightDriver:
+    METHODS = ("open", "mark", "read", "restore", "check", "unload", "close")
     # `open` sets these.
     context: Any = None
-    _interceptor: Interceptor
-    _requests: Requests
     _traffic: Traffic
     _close: Callable[..., object]
 
-    def __init__(self, runtime: Runtime, browser: Any, options: UseOptions, timeout: float) -> None:
+    def __init__(self, runtime: Runtime, browser: Any, options: UseOptions, timeout: float, block: Block) -> None:
         self._runtime, self._browser, self._options, self._timeout = runtime, browser, options, timeout
+        self._block, self._spawn = block, runtime.spawner()
         self._callbacks = Callbacks(runtime, options, timeout)
         self._identity: Identity = {}
         """The identity of the stored login."""
@@ -64,41 +62,44 @@ class PlaywrightDriver:
         """Whether the work has begun without a login. If it logs in, the context's identity is saved."""
         self._user_agent: str | None = None
         """That of the last navigation. A context does not tell its options."""
-        self._icons = Icons(runtime, browser.browser if isinstance(browser, Lent) else browser, timeout)
+        self._restores = 0
+        self._closed: object = None
+        self._is_disposed = False
 
-    @property
-    def browser_type(self) -> str:
-        return str((self._browser.browser if isinstance(self._browser, Lent) else self._browser).browser_type.name)
-
-    async def open(self, state: State, interceptor: Interceptor) -> None:
-        await self._block_icons(interceptor.patterns())
+    async def open(self, state: State) -> None:
         lent = self._browser.context if isinstance(self._browser, Lent) else None
         self._identity, self._is_first = identity_of(state), is_empty(state)
         if self.context and lent:
-            await self.restore(state, lambda _host: True, lambda: None)
-            return
-        if self.context:
-            await self.close()
-            await self._requests.close()
+            return await self.restore(state)
+        await self.close()
         # `rewrite` reads databases back, since Playwright can lose their records.
         is_plain = not lent and not any(it.get("indexedDB") for it in state["origins"])
-        context = lent or await self._new_context(folded(state) if is_plain else None)
-        self._requests = Requests(self._runtime, context, interceptor, functools.partial(self._new_context, None))
-        self.context, self._interceptor, self._traffic = context, interceptor, Traffic(self._runtime, context)
+        context = self.context = lent or await self._new_context(folded(state) if is_plain else None)
+        self._traffic = Traffic(self._runtime, context)
         self._close, context.close = context.close, self._runtime.expose(_stay_open)
-        if lent:
-            await self._runtime.bounded(lambda: lent.add_init_script(_BLOCK_WORKERS))
+        if self._is_disposed:
+            return await self.dispose()
         if not is_plain:
             await self._rewrite(state, lambda _host: True)
         await self._runtime.bounded(lambda: mirror(context, everywhere=True))
         context.on("request", self._note_user_agent)
-        await self._requests.intercept()
+        context.on("requestfailed", self._note_failure)
+        context.on("page", self._delay_close)
+        for page in context.pages:
+            self._delay_close(page)
+        context.add_cookies, context.clear_cookies = map(self._announced, (context.add_cookies, context.clear_cookies))
+        if not pass_calls(context, self._block):
+            self._tell("warn", warning="This Playwright hides `context.request`, so that must not refresh the login.")
+
+    async def mark(self, name: str) -> None:
+        _is_writing.set(True)
+        cookie = {"name": name, "value": "1", "domain": "psp-edge.invalid", "path": "/"}
+        await self._runtime.bounded(lambda: self.context.add_cookies([cookie]))
 
     async def read(self) -> State:
-        await self._block_icons(self._interceptor.patterns())
         read = await self._runtime.step(self.context, lambda target: read_storage(target, []), self._timeout)
-        for warning in read.warnings + lost_on_capture(encode(read.state), _playwright_version()):
-            self._interceptor.warn(warning)
+        for warning in read.warnings + lost_on_capture(encode(read.state), format_version()):
+            self._tell("warn", warning=warning)
         if not self._options.context.get("user_agent"):
             self._warn_of_mismatch()
         if not self._is_first or is_empty(read.state):
@@ -106,36 +107,24 @@ class PlaywrightDriver:
         self._identity = self._identity or await self._runtime.bounded(lambda: read_identity(self.context))
         return {**read.state, "browserContext": self._identity}
 
-    async def restore(self, state: State, has: HostFilter, restored: Callable[[], None]) -> None:
-        context, requests = self.context, self._requests
+    async def restore(self, state: State, only: dict[str, list[str]] | None = None) -> None:
+        """A page can write its old tokens while it unloads, so that comes first."""
+        has: HostFilter = within(only["sites"], only["known"]) if only else lambda _host: True
+        urls = {page: self._traffic.next_url(page) or page.url for page in self.context.pages}
+        tabs = [it for it in urls if any(has(host_of(url)) for url in [urls[it], *(frame.url for frame in it.frames)])]
         self._identity = identity_of(state)
+        self._restores += 1
+        for page in tabs:
+            await unload(page)
+        await self._rewrite(state, has)
+        # The work may have sent a tab elsewhere. The load is not awaited, because its request waits for this restore.
+        for page in tabs:
+            if not self._traffic.next_url(page):
+                self._spawn(lambda page=page: attempt(page.goto, urls[page], wait_until="commit"))
 
-        def keeps_storage(present: State) -> bool:
-            return is_same(present, {**present, "origins": splice(present, state, has)["origins"]})
-
-        # A navigation that is redirected to the refresh URL can go on with new cookies.
-        spares_navigations = any(map(requests.next_url, context.pages)) and keeps_storage(await self.read())
-
-        def must_unload(page: Any) -> bool:
-            target = requests.next_url(page)
-            urls = [target, *(frame.url for frame in page.frames)]
-            is_spared = target and spares_navigations and not requests.is_refresh(target)
-            return not is_spared and any(has(host_of(url)) for url in urls if url)
-
-        await requests.intercept()
-        async with requests.unloaded(list(filter(must_unload, context.pages))):
-            if spares_navigations:
-                await self._runtime.bounded(lambda: replace_cookies(context, part_of(state, has)["cookies"], has))
-            else:
-                await self._rewrite(state, has)
-            restored()
-
-    def paused(self) -> AbstractAsyncContextManager[None]:
-        return self._requests.unloaded([])
-
-    async def check(self, guess: str | None) -> Checked:
+    async def check(self, guess: str | None = None) -> dict[str, object]:
         for _ in range(_MAX_CHECKS):
-            reloads = self._requests.reloads
+            restores = self._restores
             page = await self._callbacks.new_page(self.context)
             visited = visits_of(page)
             outcome: bool | Exception
@@ -144,20 +133,24 @@ class PlaywrightDriver:
             except Exception as error:
                 outcome = error
             url = page.url
-            await self._interceptor.drain()
+            await self._settle()
             await self._callbacks.close(self.context, page.close)
-            if outcome is True or self._requests.reloads == reloads:
+            if outcome is True or self._restores == restores:
                 break
         if isinstance(outcome, Exception):
             raise outcome
         if not outcome:
             self._warn_of_mismatch()
-        return Checked(outcome, next(iter(visited), None), url)
+        return present(isLoggedIn=outcome, host=next(iter(visited), None), url=url)
 
-    async def log_in(self, guess: str | None, patterns: list[str], stored: State) -> NewLogin | str:
+    async def log_in(self, stored: State, guess: str | None = None) -> dict[str, object]:
         self._identity = identity_of(stored)
-        await self._block_icons(patterns)
-        return await self._callbacks.log_in(await self._new_context(None), guess, patterns)
+        context = await self._new_context(None)
+        try:
+            await self._runtime.bounded(lambda: mirror(context, everywhere=True))
+            return await self._callbacks.log_in(context, guess)
+        finally:
+            await self._callbacks.close(context, context.close)
 
     async def unload(self) -> None:
         await self._traffic.rest(0)
@@ -165,17 +158,48 @@ class PlaywrightDriver:
             await unload(page)
 
     async def close(self) -> None:
-        await self._callbacks.close(
-            self.context, self._close, reason="The shared login has ended: see the result of psp.use."
-        )
+        if self.context and self._closed is not self.context:
+            self._closed = self.context
+            reason = "The shared login has ended: see the result of psp.use."
+            await self._callbacks.close(self.context, self._close, reason=reason)
 
     async def dispose(self) -> None:
         """Closes the context. pytest-playwright has wrapped the `close` of a lent one, and keeps its artifacts."""
+        self._is_disposed = True
         if self.context:
             self.context.close = self._close
-            await self.close()
-            await self._requests.close()
-        await self._icons.close()
+        await self.close()
+
+    def _tell(self, method: str, **args: object) -> None:
+        self._block.sidecar.notify(method, use=self._block.id, **args)
+
+    async def _settle(self) -> None:
+        """Waits for the requests that may rotate a credential."""
+        await self._runtime.wait(self._block.sidecar.call("settled", use=self._block.id))
+
+    def _delay_close(self, page: Any) -> None:
+        close = page.close
+
+        async def settle_and_close(**options: object) -> None:
+            # A tab of the package's own is closed inside a turn, which must not wait for itself.
+            if page not in own_tabs:
+                await self._settle()
+            await done(close(**options))
+
+        page.close = self._runtime.expose(settle_and_close)
+
+    def _announced(self, change: Callable[..., object]) -> Callable[..., Any]:
+        """The engine must not take the work's own change of cookies for a rotation."""
+
+        async def announce(*arguments: object, **options: object) -> None:
+            block = Block(self._block.sidecar, self._runtime)
+            async with nullcontext() if _is_writing.get() else block.around("changeCookies", use=self._block.id):
+                await done(change(*arguments, **options))
+
+        return self._runtime.expose(announce)
+
+    def _note_failure(self, request: Any) -> None:
+        self._tell("cancelled", url=request.url, body=(request.post_data_buffer or b"").decode("latin1"))
 
     def _note_user_agent(self, request: Any) -> None:
         if request.is_navigation_request():
@@ -184,32 +208,29 @@ class PlaywrightDriver:
     def _warn_of_mismatch(self) -> None:
         if other := differences(self._identity, {"userAgent": self._user_agent}):
             advice = "If the site compares that, start again without a user agent of your own."
-            self._interceptor.warn(f"The login was saved with {other}, unlike this context. {advice}")
-
-    async def _block_icons(self, patterns: list[str]) -> None:
-        if self._options.exclusive or patterns:
-            await self._icons.block()
+            self._tell("warn", warning=f"The login was saved with {other}, unlike this context. {advice}")
 
     async def _check_page(self, page: Any, guess: str | None) -> bool:
         traffic = Traffic(self._runtime, page)
 
         async def rest(quiet: float) -> None:
-            await self._interceptor.drain()
+            await self._settle()
             await traffic.rest(quiet)
 
         await self._callbacks.visit(page, guess)
         is_logged_in = await self._callbacks.passes(page, rest)
         if not is_logged_in and not page.url.startswith("http"):
             raise PSPError("`check` returned false without a page of the site: pass `url`, and check that it is up.")
-        # The answer to any request may rotate an exclusive agent's cookie.
+        # The response to any request may rotate an exclusive agent's cookie.
         if self._options.exclusive:
             await rest(QUIET)
         return is_logged_in
 
     async def _rewrite(self, state: State, has: HostFilter) -> None:
+        _is_writing.set(True)
         await self._runtime.step(self.context, lambda target: rewrite(target.context, state, has), self._timeout)
 
-    async def _new_context(self, state: State | None, **changes: object) -> Any:
-        options = context_options(self._identity, self._options.context)
-        options |= {**changes, "storage_state": state, "service_workers": "block"}
+    async def _new_context(self, state: State | None) -> Any:
+        options = {"service_workers": "block", **context_options(self._identity, self._options.context)}
+        options["storage_state"] = state
         return await self._runtime.bounded(lambda: self._browser.new_context(**options), self._timeout)

@@ -4,7 +4,6 @@ import time
 from typing import Any
 
 from ..runtime import Runtime
-from ..states import host_of
 
 _POLL = 0.02
 _MAX_WAIT = 5.0
@@ -19,12 +18,6 @@ def frame_of(request: Any) -> Any:
         return None
 
 
-def page_host_of(request: Any) -> str:
-    """The host of the document that has made a request, or an empty string."""
-    frame = frame_of(request)
-    return host_of(frame.url) if frame and frame.url.startswith("http") else ""
-
-
 class Traffic:
     """Follows the requests that begin from now on."""
 
@@ -34,14 +27,19 @@ class Traffic:
         self._last_event = time.monotonic()
         source.on("request", self._on_request)
         source.on("response", self._on_response)
-        source.on("requestfinished", self.forget)
-        source.on("requestfailed", self.forget)
+        source.on("requestfinished", self._forget)
+        source.on("requestfailed", self._forget)
 
     @property
     def running(self) -> list[Any]:
         return [it for it in self._running if not ((frame := frame_of(it)) and frame.page.is_closed())]
 
-    def forget(self, request: Any) -> None:
+    def next_url(self, page: Any) -> str | None:
+        """Where a tab is navigating to."""
+        urls = [it.url for it in self.running if it.is_navigation_request() and frame_of(it) is page.main_frame]
+        return urls[-1] if urls else None
+
+    def _forget(self, request: Any) -> None:
         if request in self._running:
             self._running.remove(request)
             self._last_event = time.monotonic()
@@ -65,4 +63,4 @@ class Traffic:
     def _on_response(self, response: Any) -> None:
         # A request whose body the page does not read never finishes.
         if response.request.resource_type == "fetch":
-            self.forget(response.request)
+            self._forget(response.request)

@@ -1,0 +1,91 @@
+// Finds the context of a frame, through a session with the whole browser.
+
+import { randomUUID } from 'node:crypto';
+import { bounded, ignore } from '../../tabs.js';
+import type { Cookie } from '../../types.js';
+import type { Cdp, Driver } from '../driver.js';
+import { Tunnel } from './tunnel.js';
+
+/** The id of the browser's default context, which commands address by leaving the id out. */
+export const DEFAULT_CONTEXT = '';
+const MAX_FRAMES = 4_096;
+const ASK_TIMEOUT_MS = 2_000;
+
+interface Target {
+  targetId: string;
+  type: string;
+  url: string;
+  browserContextId?: string;
+}
+
+export class Frames {
+  readonly #cdp: Cdp;
+  readonly #contexts = new Map<string, Promise<string | undefined>>();
+
+  constructor(cdp: Cdp) {
+    this.#cdp = cdp;
+  }
+
+  /** Playwright does not tell a context's id, so the context gets a cookie for a moment. */
+  async idOf(driver: Driver): Promise<string> {
+    const name = randomUUID();
+    await driver.mark(name);
+    for (const id of [...(await this.#created()).toReversed(), DEFAULT_CONTEXT]) {
+      const inContext = id ? { browserContextId: id } : {};
+      const jar = await this.#cdp.send('Storage.getCookies', inContext).catch(ignore);
+      if (!(jar as { cookies: Cookie[] } | undefined)?.cookies.some((cookie) => cookie.name === name)) continue;
+      const expired = { name, value: '', domain: 'psp-edge.invalid', path: '/', expires: 1 };
+      await this.#cdp.send('Storage.setCookies', { ...inContext, cookies: [expired] });
+      return id;
+    }
+    throw new Error('the browser does not show the context');
+  }
+
+  /** The context of a tab, a frame or a worker; none if it is gone. */
+  contextOf(frameId: string): Promise<string | undefined> {
+    if (this.#contexts.size >= MAX_FRAMES) this.#contexts.clear();
+    if (!this.#contexts.has(frameId)) this.#contexts.set(frameId, this.#find(frameId).catch(ignore));
+    return this.#contexts.get(frameId) as Promise<string | undefined>;
+  }
+
+  /** The tabs of a context, and their frames in other processes, that show a site. */
+  async documentsOf(context: string): Promise<string[]> {
+    const shown = (await this.#targets()).filter(({ type, url }) => /^(page|iframe)$/.test(type) && /^http/.test(url));
+    const contexts = await Promise.all(shown.map(({ targetId }) => this.contextOf(targetId)));
+    return shown.filter((_, index) => contexts[index] === context).map(({ targetId }) => targetId);
+  }
+
+  async #targets(): Promise<Target[]> {
+    return ((await this.#cdp.send('Target.getTargets')) as { targetInfos: Target[] }).targetInfos;
+  }
+
+  async #created(): Promise<string[]> {
+    return ((await this.#cdp.send('Target.getBrowserContexts')) as { browserContextIds: string[] }).browserContextIds;
+  }
+
+  async #find(frameId: string): Promise<string | undefined> {
+    const [created, own] = await Promise.all([
+      this.#created(),
+      this.#cdp.send('Target.getTargetInfo', { targetId: frameId }).catch(ignore) as Promise<{ targetInfo?: Target }>,
+    ]);
+    const target = own?.targetInfo ?? (await this.#tabOf(frameId));
+    return target && (created.find((id) => id === target.browserContextId) ?? DEFAULT_CONTEXT);
+  }
+
+  /** A frame in its parent's process is no target. */
+  async #tabOf(frameId: string): Promise<Target | undefined> {
+    const tabs = (await this.#targets()).filter(({ type }) => type === 'page');
+    const found = await Promise.all(tabs.map((tab) => this.#has(tab, frameId).catch(() => false)));
+    return tabs[found.indexOf(true)];
+  }
+
+  /** The browser responds to these commands itself, so a busy or navigating page does not delay them. */
+  async #has({ targetId }: Target, frameId: string): Promise<boolean> {
+    const tab = await Tunnel.open(this.#cdp, targetId);
+    const ask = (method: string) => bounded(tab.send(method, { frameId }), ASK_TIMEOUT_MS).then(() => '', String);
+    let error = await ask('Storage.getStorageKey');
+    if (error.includes('Storage.getStorageKey')) error = await ask('Storage.getStorageKeyForFrame');
+    tab.detach().catch(ignore);
+    return error === '' || error.includes('opaque');
+  }
+}

@@ -1,0 +1,60 @@
+// Shows the engine the requests that Playwright sends itself. They have the context's cookies, but pass no browser.
+
+import type { APIResponse, BrowserContext, Request } from 'playwright-core';
+import type { Engine, SiteRequest } from '../driver.js';
+
+interface Options {
+  url?: string;
+  request?: Request;
+  method?: string;
+  headers?: Record<string, string>;
+  data?: unknown;
+  form?: unknown;
+  maxRedirects?: number;
+}
+
+/** Where `context.request`, `page.request` and `route.fetch()` all end. */
+interface Sender {
+  _innerFetch?: (options: Options) => Promise<APIResponse>;
+}
+
+function bodyOf({ data, form, request }: Options): Buffer {
+  if (Buffer.isBuffer(data)) return data;
+  if (data !== undefined) return Buffer.from(typeof data === 'string' ? data : JSON.stringify(data));
+  if (form) return Buffer.from(new URLSearchParams(form as Record<string, string>).toString());
+  return request?.postDataBuffer() ?? Buffer.alloc(0);
+}
+
+function requestOf(options: Options, url: string): SiteRequest {
+  const type = options.form ? 'application/x-www-form-urlencoded' : 'application/json';
+  const given = Object.entries(options.headers ?? options.request?.headers() ?? {});
+  const body = bodyOf(options).toString('latin1');
+  const headers = given.map(([name, value]) => [name.toLowerCase(), value] as const);
+  const method = (options.method ?? options.request?.method() ?? 'GET').toUpperCase();
+  return { url, method, body, headers: { ...(body && { 'content-type': type }), ...Object.fromEntries(headers) } };
+}
+
+/** From now on, the engine decides when such a request leaves. */
+export function passCalls(context: BrowserContext, engine: Engine, baseURL: string | undefined): void {
+  const sender = context.request as Sender;
+  const fetch = sender._innerFetch?.bind(sender);
+  if (!fetch) return engine.warn('This Playwright hides `context.request`, so that must not refresh the login.');
+  sender._innerFetch = async (options) => {
+    const address = options.url ?? options.request?.url() ?? '';
+    if (!URL.canParse(address, baseURL)) return fetch(options);
+    const request = requestOf(options, new URL(address, baseURL).href);
+    let sent: Promise<APIResponse> | undefined;
+    await engine.call({
+      request,
+      send(changed) {
+        const { url, headers, body } = changed ?? request;
+        const data = body === request.body ? {} : { data: Buffer.from(body, 'latin1'), form: undefined };
+        const redirects = url === request.url && body === request.body ? {} : { maxRedirects: 0 };
+        sent = fetch(changed ? { ...options, url, headers, ...data, ...redirects } : options);
+        return sent.then((response) => ({ status: response.status(), headers: response.headers() }), () => undefined);
+      },
+      body: async () => (await (await sent)?.body())?.toString('base64') ?? '',
+    });
+    return sent ?? fetch(options);
+  };
+}

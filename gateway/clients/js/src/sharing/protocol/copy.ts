@@ -1,0 +1,174 @@
+// The working copy: what one context has of a login, and how that relates to the stored one.
+//
+// Rotations continue a login, and a context may take them over. A save that replaces the login may be another user's,
+// so from then on the site is `superseded`, and only a restore brings it up to date.
+
+import type { StorageState } from '../../types.js';
+import { NO_VERSION, Sites, type Snapshot } from '../api.js';
+import { keepsLogin } from '../credentials.js';
+import {
+  EMPTY_STATE, type Entries, type HostFilter, differingPlaces, entriesOf, isEmpty, isSame, partOf, siteOf, splice,
+  withEntries, within,
+} from '../states.js';
+import type { StoredAnswer } from './answers.js';
+
+/** The site that a session's login is for, if only one group can be meant. */
+export function onlySite({ state, sites }: Snapshot): string | undefined {
+  const stored = sites.names.filter((site) => sites.status(site).stored);
+  const withLogin = stored.filter((site) => {
+    const { cookies, origins } = partOf(state, within([site], sites.names));
+    return origins.length > 0 || cookies.some(({ httpOnly }) => httpOnly);
+  });
+  const [first, ...others] = withLogin.length > 0 ? withLogin : stored;
+  return first && others.every((site) => sites.status(first).group.includes(site)) ? first : undefined;
+}
+
+export class WorkingCopy {
+  /** What the server said last. */
+  stored: Snapshot = { state: EMPTY_STATE, version: NO_VERSION, sites: new Sites(), warnings: [] };
+  /** What the context has got from the store or given to it. Any difference is a change by the work. */
+  base: StorageState = EMPTY_STATE;
+  /** Sites whose stored login is another one than the context's. */
+  readonly superseded = new Set<string>();
+  /** Sites at which the work has signed in or out, so that their cookies are its own. */
+  readonly own = new Set<string>();
+  /** Sites to which the work has sent a request that signs in or out. */
+  readonly signedIn = new Set<string>();
+  /** Sites that have redeemed a code, and so may have got tokens of their own. */
+  readonly granted = new Set<string>();
+  /** Sites whose page has seen a refresh fail for a passing reason. A logout there says nothing about the login. */
+  readonly doubtful = new Set<string>();
+  /** Sites that have refused a cookie which another agent had replaced. The same holds for them. */
+  readonly overtaken = new Set<string>();
+  /** The generation of each site's newest response that the context's pages have got. */
+  readonly shown = new Map<string, number>();
+  /** The sites of hosts, as the server names them. */
+  readonly sitesByHost = new Map<string, string>();
+  /** The generation up to which each site's stored responses are known. */
+  readonly #followed = new Map<string, number>();
+  /** The version that the context was last given as a whole. */
+  #version?: string;
+
+  get sites(): Sites {
+    return this.stored.sites;
+  }
+
+  set sites(sites: Sites) {
+    // Newer generations must come through `learn`.
+    if (sites.body.version === this.stored.version) this.stored = { ...this.stored, sites };
+  }
+
+  get known(): string[] {
+    return [...this.sites.names, ...this.sitesByHost.values()];
+  }
+
+  siteOf(host: string): string {
+    return siteOf(host, this.known);
+  }
+
+  groupOf(site: string): string[] {
+    return this.sites.withGroups([site]);
+  }
+
+  within(sites: string[]): HostFilter {
+    return within(sites, this.known);
+  }
+
+  /** What a state has of a site's group. */
+  part(state: StorageState, site: string): StorageState {
+    return partOf(state, this.within(this.groupOf(site)));
+  }
+
+  has(site: string): boolean {
+    return !isEmpty(this.part(this.base, site));
+  }
+
+  /** Whether a set has a site of this one's group. */
+  isIn(set: Set<string>, site: string): boolean {
+    return this.groupOf(site).some((member) => set.has(member));
+  }
+
+  /** Notes a request that signs in or out. After a person's sign-in anywhere, a code may be another user's. */
+  noteSignIn(sites: string[], isSilent: boolean): void {
+    const set = isSilent && this.signedIn.size === 0 ? this.granted : this.signedIn;
+    for (const site of sites) set.add(site);
+  }
+
+  /** Whether the context may be logged out although the stored login works. Without a site, it asks about any. */
+  isOutdated(site: string | undefined): boolean {
+    return (site === undefined ? this.sites.names : [site]).some((it) =>
+      this.isIn(this.superseded, it) || this.isIn(this.overtaken, it) ||
+      !keepsLogin(this.part(this.stored.state, it), this.part(this.base, it)));
+  }
+
+  /** The version that has the context's state of a site, apart from rotations. */
+  versionOf(site: string): string {
+    const isCurrent = isSame(this.part(this.base, site), this.part(this.stored.state, site));
+    return isCurrent ? this.stored.version : (this.#version ?? NO_VERSION);
+  }
+
+  /** The sites whose responses `learn` needs for these sites. */
+  unread(sites: Sites): string[] {
+    if (this.#version === undefined) return [];
+    return sites.names.filter((site) =>
+      !this.superseded.has(site) && sites.status(site).generation > (this.#followed.get(site) ?? 0));
+  }
+
+  /** Takes a newer snapshot, and the stored responses of its `unread` sites. */
+  learn(snapshot: Snapshot, answers: Map<string, StoredAnswer[]>): void {
+    const [earlier, unread] = [this.stored, this.unread(snapshot.sites)];
+    this.stored = snapshot;
+    if (earlier.sites.body.id !== snapshot.sites.body.id) {
+      for (const site of [...earlier.sites.names, ...snapshot.sites.names]) this.superseded.add(site);
+    }
+    for (const site of unread) {
+      const isBridged = answers.get(site)?.some((it) => it.generation === (this.#followed.get(site) ?? 0) + 1);
+      const [old, present] = [this.part(earlier.state, site), this.part(snapshot.state, site)];
+      const isSameLogin = !isEmpty(old) && keepsLogin(old, present) && keepsLogin(present, old) &&
+        earlier.sites.status(site).savedGeneration === earlier.sites.status(site).generation;
+      if (!isBridged && !isSameLogin) this.superseded.add(site);
+      this.#followed.set(site, snapshot.sites.status(site).generation);
+    }
+  }
+
+  /** Notes that the context has these sites as they are stored, or all. */
+  restored(only?: string[]): void {
+    const { state, version, sites } = this.stored;
+    const sets = [this.superseded, this.own, this.signedIn, this.granted, this.doubtful, this.overtaken];
+    if (!only) for (const set of [...sets, this.shown, this.#followed]) set.clear();
+    for (const site of only ?? sites.names) {
+      for (const set of sets) set.delete(site);
+      for (const map of [this.shown, this.#followed]) map.set(site, sites.status(site).savedGeneration);
+    }
+    this.base = only ? splice(this.base, state, this.within(only)) : state;
+    if (!only) this.#version = version;
+  }
+
+  /** Notes that the context and the store agree on these places. */
+  rebase(entries: Entries, places: Iterable<string>): void {
+    this.base = withEntries(this.base, entries, places);
+  }
+
+  /** A state that was read when the base was `earlier`, with the cookies that the context has got since. */
+  withPulled(state: StorageState, earlier: StorageState): StorageState {
+    const [own, old, base] = [entriesOf(state), entriesOf(earlier), entriesOf(this.base)];
+    const pulled = differingPlaces(old, base).filter((place) => own.get(place)?.text === old.get(place)?.text);
+    return withEntries(state, base, pulled);
+  }
+
+  /** Notes this agent's own save, which continues the login. It may catch up with stored responses. */
+  saved(state: StorageState, version: string, generations: Map<string, number>): void {
+    const sites = { ...this.sites.body.sites };
+    for (const [site, savedGeneration] of generations) {
+      if (sites[site]) sites[site] = { ...sites[site], savedGeneration };
+    }
+    this.stored = { ...this.stored, state, version, sites: new Sites({ ...this.sites.body, version, sites }) };
+  }
+
+  /** Notes this agent's own stored response. */
+  answered(site: string, sites: Sites): number {
+    const { generation } = (this.sites = sites).status(site);
+    for (const map of [this.shown, this.#followed]) map.set(site, generation);
+    return generation;
+  }
+}

@@ -1,0 +1,142 @@
+"""The child process that runs the engine: its ways to the browser and the cluster, and its end."""
+
+import os
+import select
+import signal
+import socket
+import socketserver
+import ssl
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
+
+import httpx
+import pytest
+import test_sharing
+from playwright.sync_api import Browser
+from shop import Shop
+from support import started
+from test_sharing import CHROMIUM, sites
+
+from psp_edge import PSP, PSPError
+from psp_edge._sharing import sidecar
+
+pytestmark = test_sharing.pytestmark
+browser, cluster = test_sharing.browser, test_sharing.cluster
+make_shop, shop = test_sharing.make_shop, test_sharing.shop
+
+
+def rotate(psp: PSP, browser: Browser, shop: Shop) -> None:
+    with psp.use(shop.name, browser) as one, psp.use(shop.name, browser) as other:
+        for page in [shop.open(one), shop.open(other)]:
+            shop.control("expire")
+            assert page.evaluate("api()")
+    shop.expect(logins=1)
+
+
+@pytest.fixture
+def network() -> Iterator[Any]:
+    yield from started("network", "startNetwork()")
+
+
+@pytest.fixture
+def secure_endpoint(network: Any, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
+    """The node behind TLS, with a certificate of a private authority."""
+    authority, node = Path(network["cases"][0]["env"]["CA"]), httpx.URL(os.environ["PSP_ENDPOINT"])
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(authority.with_name("node.pem"), authority.with_name("node.key"))
+    monkeypatch.setenv("SSL_CERT_FILE", str(authority))
+    monkeypatch.setenv("NO_PROXY", "127.0.0.1")
+
+    def forward(plain: socket.socket, *_others: Any) -> Any:
+        with (
+            suppress(OSError),
+            tls.wrap_socket(plain, server_side=True) as outer,
+            socket.create_connection((node.host, node.port or 0)) as inner,
+        ):
+            while data := (source := select.select([outer, inner], [], [])[0][0]).recv(1 << 16):
+                (inner if source is outer else outer).sendall(data)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), forward) as server:
+        server.daemon_threads = True
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        yield f"https://127.0.0.1:{server.server_address[1]}"
+        server.shutdown()
+
+
+class TestSynchronous:
+    def test_a_binding_is_undone_and_that_of_the_user_stays(self, browser: Browser, shop: Shop) -> None:
+        with PSP().use(shop.name, browser):
+            pass
+        path = Path(browser.bind("mine")["endpoint"])
+        rotate(PSP(), browser, shop)
+        assert path.is_socket()
+        browser.unbind()
+
+    @pytest.mark.rare
+    def test_a_remote_browser_is_relayed(self, browser: Browser, shop: Shop) -> None:
+        with browser.browser_type.launch(executable_path=CHROMIUM) as other:
+            rotate(PSP(), browser.browser_type.connect(other.bind("remote")["endpoint"]), shop)
+
+    def test_https_has_the_authorities_and_proxies_of_python(
+        self, browser: Browser, shop: Shop, secure_endpoint: str, network: Any
+    ) -> None:
+        rotate(PSP(secure_endpoint), browser, shop)
+        through = network["cases"][0]["env"]["HTTPS_PROXY"]
+        for endpoint, env, says in [
+            ("https://psp.test", {"HTTPS_PROXY": through}, "status 201, but not as PSP Edge"),
+            (secure_endpoint, {"SSL_CERT_FILE": ""}, "authority, set SSL_CERT_FILE"),
+        ]:
+            with patch.dict(os.environ, env), pytest.raises(PSPError, match=says):
+                PSP(endpoint, attempts=1).use("shop", browser).__enter__()
+
+    def test_its_death_fails_the_work_and_the_next_use_starts_another(self, browser: Browser, shop: Shop) -> None:
+        psp = PSP()
+        with pytest.raises(PSPError, match="status -9") as raised, psp.use(shop.name, browser) as context:
+            shop.open(context)
+            assert sidecar._running
+            sidecar._running.process.kill()
+        assert (raised.value.code, browser.contexts) == ("engine_failed", [])
+        rotate(psp, browser, shop)
+
+    @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+    def test_a_forked_child_leaves_it_to_its_parent(self, browser: Browser, shop: Shop) -> None:
+        with PSP().use(shop.name, browser) as context:
+            if (child := os.fork()) == 0:
+                os._exit(0 if sidecar._running is None else 1)
+            assert os.waitpid(child, 0)[1] == 0
+            shop.open(context)
+
+
+AGENT = """import signal, sys
+from playwright.sync_api import sync_playwright
+from psp_edge import PSP
+from psp_edge._sharing import sidecar
+# A test that runs in the background inherits an ignored SIGINT.
+signal.signal(signal.SIGINT, signal.default_int_handler)
+with sync_playwright() as playwright:
+    browser = playwright.chromium.launch(executable_path=sys.argv[2])
+    with PSP().use(sys.argv[1], browser, exclusive=True) as context:
+        page = context.new_page()
+        print(sidecar._running.process.pid, flush=True)
+        page.wait_for_timeout(120_000)
+"""
+
+
+@pytest.mark.parametrize("end", [signal.SIGINT, pytest.param(signal.SIGKILL, marks=pytest.mark.rare)])
+def test_it_releases_its_lock_and_ends_with_python(shop: Shop, end: signal.Signals) -> None:
+    command, pipe = [sys.executable, "-c", AGENT, shop.name, str(CHROMIUM)], subprocess.PIPE
+    with subprocess.Popen(command, stdout=pipe, stderr=pipe, text=True, start_new_session=True) as agent:
+        assert agent.stdout
+        arguments = Path(f"/proc/{int(agent.stdout.readline())}/cmdline")
+        assert "lock" in sites(shop) and os.environ["PSP_API_KEY"] not in arguments.read_text()
+        (os.killpg if end == signal.SIGINT else os.kill)(agent.pid, end)
+        # The sidecar has the same stderr, so this also waits for its end.
+        errors = agent.communicate(timeout=60)[1]
+    assert "lock" not in sites(shop)
+    assert end == signal.SIGKILL or "KeyboardInterrupt" in errors
