@@ -201,7 +201,7 @@ export class Follower {
       }
       const [carried, changed] = [cookies.carried(request.url), tokens.withNewest(request, purpose.fields)];
       await this.#await(request, kind === 'document', this.#send(exchange, changed), (reply) => {
-        if (reply) cookies.noteTried(request.url, kind);
+        if (reply && reply.status < 400) cookies.noteTried(request.url, kind);
         this.rotations.add(this.#observation(exchange, carried, reply));
         void this.#deliver(exchange, reply);
       });

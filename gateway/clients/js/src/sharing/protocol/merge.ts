@@ -77,7 +77,9 @@ export function merge(site: string, state: StorageState, circumstances: Circumst
     : entryFields(entry).some((field) => isRefreshToken(field) && !tokens.isIssued(field.value))));
   const isSignedIn = copy.isIn(copy.signedIn, site) && (unexplained.length > 0 || credentialsOf(ours).length === 0);
   const isNew = isEmpty(theirs) || isSignedIn || (isReplaced && (!isStale || copy.isIn(copy.own, site)));
-  if ((isNew || isExclusive) && !hasSpent && !(isSuperseded && isIncidental)) return { kind: 'login' };
+  // An exclusive agent may have rotated a credential unseen. Its other changes must not reload the tabs of others.
+  const isUnseen = isExclusive && (isSuperseded || !keepsLogin(theirs, ours));
+  if ((isNew || isUnseen) && !hasSpent && !(isSuperseded && isIncidental)) return { kind: 'login' };
 
   const isFree = (place: string) => {
     const [entry, earlier] = [own.get(place), (hasSameLogin && isSuperseded ? stored : old).get(place)];
