@@ -71,6 +71,7 @@ async fn a_failure_passes_to_the_next_placeholder_and_lasts_two_minutes() {
     assert!(!format!("{:?}", release.request).contains("password"));
     release.ok().await;
 
+    shop.0.clock.advance(SECOND * 100);
     tokio::time::advance(SECOND * 100).await;
     for (scope, shown) in [
         (None, "wrong password"),

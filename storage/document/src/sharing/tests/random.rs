@@ -90,6 +90,12 @@ impl Values {
     }
 }
 
+/// The warning that names the sites whose credentials are spent, or an empty text.
+fn spent_warning(saved: &SiteSave) -> &str {
+    let found = saved.warnings.iter().find(|text| text.contains("spent"));
+    found.map_or("", String::as_str)
+}
+
 /// The first side writes plainly, merges, or refreshes a site and then merges.
 fn write_first(session: &mut Session, random: &mut Random) {
     let values = Values::of(session).changed(random);
@@ -110,7 +116,7 @@ fn write_first(session: &mut Session, random: &mut Random) {
     let saved = session
         .write(values.body(), has_base.then_some(&save))
         .unwrap();
-    if saved.warnings.is_empty() {
+    if spent_warning(&saved).is_empty() {
         assert_eq!(Values::of(session).part(&[""]), values.part(&[""]));
     }
 }
@@ -146,9 +152,7 @@ fn check_pair(session: &mut Session, random: &mut Random) -> Vec<&'static str> {
         let is_older = unit
             .iter()
             .any(|site| loaded.generations(site).1 < before.generations(site).1);
-        let is_spent = unit
-            .iter()
-            .any(|site| saved.warnings.concat().contains(site));
+        let is_spent = unit.iter().any(|site| spent_warning(&saved).contains(site));
         let (case, expected) = if first.is_empty() && !base.is_empty() {
             ("deleted", &first)
         } else if is_older {
