@@ -1,5 +1,5 @@
 // `django-graphql-jwt` with refresh tokens for one use. Every call is a POST to `/graphql`, and errors have status 200.
-/* global localStorage, Response */
+/* global localStorage */
 
 import { startDjango } from '../support/django.mjs';
 import { STEPS, pageOf } from '../support/pages.mjs';
