@@ -13,7 +13,7 @@ import { after, before, describe, test } from 'node:test';
 import { chromium } from 'playwright';
 import { until } from '../../../chaos-tests/browser/cluster.mjs';
 import { PSP } from '../js/dist/index.js';
-import { PlaywrightDriver } from '../js/dist/sharing/playwright/driver.js';
+import { Driver } from '../js/dist/sharing/driver.js';
 import { call, open, withoutBrowser } from './sharing/visitors.mjs';
 import { startCluster } from './support/cluster.mjs';
 import { startPages } from './support/pages.mjs';
@@ -226,7 +226,7 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
   test('the save of a rotation opens no hidden tab, which would spoil one that the work opens then', async (t) => {
     const [site, { name, psp, use }] = [await startRotatingSite('session'), freeName()];
     t.after(site.stop);
-    const read = t.mock.method(PlaywrightDriver.prototype, 'read');
+    const read = t.mock.method(Driver.prototype, 'read');
     await use(async (context) => {
       read.mock.resetCalls();
       const page = await open(context, site);

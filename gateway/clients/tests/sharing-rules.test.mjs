@@ -7,14 +7,16 @@ import { createServer } from 'node:http';
 import { test } from 'node:test';
 import { PSP, PSPError } from '../js/dist/index.js';
 import { SessionApi } from '../js/dist/sharing/api.js';
+import { Callbacks } from '../js/dist/sharing/callbacks.js';
 import { credentialsOf, hasRefreshToken, stateFields } from '../js/dist/sharing/credentials.js';
+import { Driver } from '../js/dist/sharing/driver.js';
 import { matches } from '../js/dist/sharing/patterns.js';
-import { logIn, passes } from '../js/dist/sharing/playwright/callbacks.js';
+import { PlaywrightAdapter } from '../js/dist/sharing/playwright/adapter.js';
 import { purposeOf, withValue } from '../js/dist/sharing/protocol/requests.js';
 import { cookie, jar, storage } from './sharing/scripted.mjs';
 
 const url = 'https://shop.example/api/refresh';
-const browser = { newContext: assert.fail };
+const browser = { newContext: assert.fail, browserType: () => ({ name: () => 'chromium' }) };
 const request = (path, body = '') =>
   ({ url: new URL(path, url).href, method: body ? 'POST' : 'GET', headers: {}, body });
 
@@ -112,18 +114,25 @@ test('a save gives up its key when the slot has no room for it', async () => {
   assert.equal((await api.save('token', {}, { sites: ['shop.example'] })).version, '1.2');
 });
 
+/** The callbacks in a browser whose tabs are blank. */
+function callbacks(check, newPage = async () => ({ url: () => 'about:blank', frames: () => [], async close() {} })) {
+  const context = { on: () => context, pages: () => [], addInitScript() {}, newPage, async close() {} };
+  const blank = { ...browser, newContext: async () => context };
+  const adapter = Object.assign(new PlaywrightAdapter(blank, { check }, 1), { engine: { async settled() {} } });
+  return new Callbacks(adapter, Object.assign(new Driver(adapter, {}), { context }), {});
+}
+
 test('`check` is repeated after the page has come to rest, and its timeout on a blank page names `url`', async () => {
   let tries = 0;
-  assert.ok(await passes({}, () => ++tries > 5, async () => {}));
+  assert.ok((await callbacks(() => ++tries > 5).check()).isLoggedIn);
   const late = () => Promise.reject(Object.assign(new Error('late'), { name: 'TimeoutError' }));
-  await assert.rejects(passes({ url: () => 'about:blank' }, late), /pass `url`/);
+  await assert.rejects(callbacks(late).check(), /failed on a blank page: pass `url`/);
 });
 
 test('a check that returns a locator or a method is refused', async () => {
-  for (const result of [{ waitFor() {} }, () => true]) await assert.rejects(passes({}, () => result), /always true/);
+  for (const it of [{ waitFor() {} }, () => true]) await assert.rejects(callbacks(() => it).check(), /always true/);
 });
 
 test('a page that never opens ends the login', async () => {
-  const context = { on() {}, pages: () => [], newPage: () => new Promise(() => {}) };
-  await assert.rejects(logIn(context, {}, { timeoutMs: 1 }), /Cannot open a page/);
+  await assert.rejects(callbacks(undefined, () => new Promise(() => {})).logIn(undefined, {}), /Cannot open a page/);
 });

@@ -4,7 +4,7 @@ import { type Page, type PlaywrightTestOptions, test as base } from '@playwright
 import { PSP } from './client.js';
 import { members } from './errors.js';
 import { identityOf } from './identity.js';
-import { Lent } from './sharing/playwright/driver.js';
+import { Lent } from './sharing/playwright/adapter.js';
 import type { UseOptions } from './sharing/types.js';
 import { Transport } from './transport.js';
 import { WHOLE } from './whole.js';

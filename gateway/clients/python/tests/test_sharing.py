@@ -7,10 +7,12 @@ import shutil
 import socket
 import subprocess
 import sys
+import time
 import uuid
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -146,6 +148,17 @@ class TestSynchronousUse:
             thread.submit(other_agent).result()
             assert page.evaluate("called") and page.evaluate("api()")
         shop.expect(logins=1)
+
+    def test_a_turn_outlives_its_agent_for_ten_seconds(self, browser: Browser, shop: Shop) -> None:
+        with PSP().use(shop.name, browser) as context:
+            page = shop.open(context)
+            shop.control("expire")
+            shop.control("hold")
+            page.evaluate("void api()")
+            until(lambda: shop.control("counts")["held"])
+            seconds = datetime.fromisoformat(sites(shop)["lock"]["expires"]).timestamp() - time.time()
+            shop.control("release")
+        assert 0 < seconds < 11
 
     def test_a_request_without_a_page_takes_its_turn(self, browser: Browser, make_shop: MakeShop) -> None:
         psp, shop = PSP(), make_shop("cookies")

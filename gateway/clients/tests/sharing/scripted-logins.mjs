@@ -4,7 +4,9 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { after } from 'node:test';
 import { PSP } from '../../js/dist/index.js';
-import { Lent, PlaywrightDriver } from '../../js/dist/sharing/playwright/driver.js';
+import { Callbacks } from '../../js/dist/sharing/callbacks.js';
+import { Driver } from '../../js/dist/sharing/driver.js';
+import { Lent } from '../../js/dist/sharing/playwright/adapter.js';
 import { startCluster } from '../support/cluster.mjs';
 import { SITE, ScriptedDriver, ScriptedSite, storage } from './scripted.mjs';
 
@@ -22,12 +24,15 @@ export const refresh = (page) => page.refresh();
 export const fail = () => Promise.reject(new Error('mine'));
 
 // Each driver of this process passes its calls to the page of its browser.
-for (const method of ['connect', 'open', 'mark', 'read', 'restore', 'check', 'logIn', 'unload', 'close']) {
-  PlaywrightDriver.prototype[method] = function (...values) {
-    return this.browser.page[method](...values);
+for (const method of ['read', 'restore', 'check', 'logIn', 'unload', 'close']) {
+  (method in Driver.prototype ? Driver : Callbacks).prototype[method] = function (...values) {
+    return this.adapter.browser.page[method](...values);
   };
 }
-Object.defineProperty(PlaywrightDriver.prototype, 'context', { get() { return this.browser.page; } });
+Driver.prototype.open = function (state, marks) {
+  this.context = this.adapter.browser.page;
+  return this.context.open({ ...state, cookies: [...state.cookies, ...marks] }, this.adapter.engine);
+};
 
 /** A site and its stored login, which `stateOf` makes of the first credential. Without that, the name is free. */
 export async function loggedIn(stateOf = (token) => storage({ refresh: token })) {
@@ -39,6 +44,7 @@ export async function loggedIn(stateOf = (token) => storage({ refresh: token }))
     const page = new ScriptedDriver(site);
     Object.assign(page, script?.(page));
     const browser = { page, newContext: assert.fail, browserType: () => ({ name: () => type }) };
+    browser.newBrowserCDPSession = async () => page;
     return by.use(name, isLent ? new Lent(browser, page) : browser, options, work);
   };
   const http = (path, method, headers = {}, body = undefined) =>

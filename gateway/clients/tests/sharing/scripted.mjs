@@ -181,17 +181,9 @@ export class ScriptedDriver extends EventEmitter {
     this.isHolding = false;
   }
 
-  async connect() {
-    return this;
-  }
-
   async open(state, engine) {
     this.engine = engine;
     this.state = structuredClone(state);
-  }
-
-  async mark(name) {
-    this.setCookies([cookie(name, '1', { domain: 'psp-edge.invalid' })]);
   }
 
   async read() {

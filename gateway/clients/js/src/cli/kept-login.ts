@@ -8,7 +8,7 @@ import type { SessionApi, Sites, Snapshot } from '../sharing/api.js';
 import { changes } from '../sharing/changes.js';
 import { onlySite } from '../sharing/protocol/copy.js';
 import { checkUseOptions } from '../sharing/options.js';
-import { Lent } from '../sharing/playwright/driver.js';
+import { Lent } from '../sharing/playwright/adapter.js';
 import { ignore } from '../tabs.js';
 import { REASONS } from '../sharing/reasons.js';
 import type { Started } from './chromium.js';

@@ -7,11 +7,13 @@ import { readStorage } from '../browser.js';
 import { PSPError, invalid } from '../errors.js';
 import { readIdentity } from '../identity.js';
 import { type Reading, mirror } from '../session-storage.js';
+import { READ_FRAME, seenIn } from '../sharing/callbacks.js';
 import { framesWithoutToken, hasPortableKey } from '../sharing/credentials.js';
-import { storageOfFrames, visitsOf } from '../sharing/playwright/callbacks.js';
-import { Traffic, frameOf } from '../sharing/playwright/traffic.js';
+import { askFrames } from '../sharing/playwright/adapter.js';
+import { frameOf, passRequests } from '../sharing/playwright/requests.js';
 import { redacted } from '../sharing/reasons.js';
 import { EMPTY_STATE, hostOf } from '../sharing/states.js';
+import { Traffic } from '../sharing/traffic.js';
 import { bounded, ignore, unload, withPage } from '../tabs.js';
 import type { StorageState } from '../types.js';
 import { lastTabClosed, startPrivate } from './chromium.js';
@@ -147,11 +149,11 @@ async function observe(context: BrowserContext, url: string, options: WindowOpti
   const { until } = options;
   await mirror(context, { everywhere: true });
   const secrets = await watchSecretFields(context);
-  const [traffic, known, page] = [new Traffic(context), new LastKnown(context), await context.newPage()];
-  const closed = lastTabClosed(context);
-  const [visited, requested, proving] = [visitsOf(context), new Set<string>(), new Set<string>()];
+  const traffic = new Traffic();
+  passRequests(context, traffic);
+  const [requests, known, page] = [traffic.record(context), new LastKnown(context), await context.newPage()];
+  const [closed, proving] = [lastTabClosed(context), new Set<string>()];
   context.on('request', (request) => {
-    if (['document', 'fetch', 'xhr'].includes(request.resourceType())) requested.add(hostOf(request.url()));
     if ('dpop' in request.headers()) proving.add(siteAt(frameOf(request)?.url() ?? request.url()));
   });
   await page.locator(options.until ?? 'html').count().catch(() => {
@@ -170,10 +172,12 @@ async function observe(context: BrowserContext, url: string, options: WindowOpti
   const isShown = await awaitPerson(context, closed, options);
   await known.look();
   options.tell('Reading the login. If a window appears, leave it open.');
-  await traffic.rest(QUIET_MS);
+  await traffic.rest(context, QUIET_MS);
   await known.look();
   const window = { ...secrets(), first: first?.state };
-  const framed = framesWithoutToken(await storageOfFrames(context), EMPTY_STATE)
+  const { visited, requested: urls } = seenIn(requests);
+  const requested = [...new Set(urls.map(hostOf))];
+  const framed = framesWithoutToken(await askFrames(context, READ_FRAME), EMPTY_STATE)
     .map((origin) => ({ origin, wasShown: visited.map(siteAt).includes(siteAt(origin)) }));
   // A page that goes on running could spend the token that is saved.
   context.on('dialog', (dialog) => void dialog.accept().catch(ignore));
@@ -185,11 +189,11 @@ async function observe(context: BrowserContext, url: string, options: WindowOpti
     const cause = context.browser()?.isConnected() ? 'the storage could not be read' : 'the browser has ended early';
     const doubt = `${cause}, so the login may lack its last changes and its IndexedDB, or be bound to this device`;
     const state = known.over((await options.stored()).state);
-    return { state: { ...state, browserContext }, seen: [], warnings: [], bound, doubt, requested: [...requested] };
+    return { state: { ...state, browserContext }, seen: [], warnings: [], bound, doubt, requested };
   }
   const doubt = until && !isShown ? `the window was closed before it showed ${described(until)}` : undefined;
   const state = { ...reading.state, browserContext };
-  return { ...reading, state, bound, doubt, window, isConfirmed: isShown, framed, requested: [...requested] };
+  return { ...reading, state, bound, doubt, window, isConfirmed: isShown, framed, requested };
 }
 
 /** Opens a window, waits for the person, and ends the browser. */

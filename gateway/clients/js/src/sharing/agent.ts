@@ -2,11 +2,13 @@
 
 import { NotLoggedInError, PSPError, invalid } from '../errors.js';
 import { identityOf } from '../identity.js';
+import type { Adapter, Engine, Handle } from './adapter.js';
 import type { Snapshot } from './api.js';
 import { carryOut } from './calls.js';
+import { newMark } from './chromium/frames.js';
 import { Network, type Tap } from './chromium/network.js';
 import { hasRefreshToken, seemsLoggedOut } from './credentials.js';
-import type { Engine } from './driver.js';
+import { Driver } from './driver.js';
 import { type Exchange, Follower } from './follower.js';
 import type { Lock } from './lock.js';
 import { Logins, type Parts } from './logins.js';
@@ -41,13 +43,19 @@ export class Agent {
   /** Why a request could not be served. Nothing is saved after that. */
   #failure?: Error;
 
-  constructor({ api, lock, driver, settings }: Pick<Parts, 'api' | 'lock' | 'driver' | 'settings'>) {
+  constructor(readonly adapter: Adapter, { api, lock, settings }: Pick<Parts, 'api' | 'lock' | 'settings'>) {
+    adapter.engine = this.#engine;
+    const driver = new Driver(adapter, settings);
     const updates = new Updates(api);
     this.#parts = { api, lock, driver, settings, updates, copy: updates.copy, turnLock: lock.forTurns() };
     this.#logins = new Logins(this.#parts);
     this.#repairs = new Repairs(this.#parts, this.#logins, this.#queue);
     this.#follower = new Follower(this.#parts, { queue: this.#queue, logins: this.#logins, repairs: this.#repairs });
     updates.onChange = async () => this.#tap?.widen(updates.cookies.busyDomains);
+  }
+
+  get context(): Handle {
+    return this.#parts.driver.context;
   }
 
   get isExclusive(): boolean {
@@ -72,8 +80,8 @@ export class Agent {
       this.#watch.abort();
       // Without the tap, the browser would send the requests that are still held.
       const untap = () => this.#tap?.close();
-      if (driver.closed) void driver.closed.then(untap);
-      else if (this.#tap) await driver.close().finally(untap);
+      if (this.adapter.closed) void this.adapter.closed.then(untap);
+      else await driver.close().finally(untap);
     }
   }
 
@@ -132,9 +140,12 @@ export class Agent {
 
   get #engine(): Engine {
     return {
+      begun: (request) => this.#parts.driver.begun(request),
+      ended: (what) => this.#parts.driver.traffic.ended(what),
       settled: () => this.#follower.settled(),
       cancelled: (url, body) => this.#tap?.cancelled(url, body),
       changeCookies: async (change) => {
+        if (this.#parts.driver.isWriting) return change();
         // The turn of the last response may still have to read the cookies.
         if (this.renewals === 0) await this.#queue.run(() => undefined);
         await this.#parts.updates.changeCookies(change);
@@ -171,12 +182,12 @@ export class Agent {
 
   /** Puts the stored login into the context, and checks it. */
   async #try(): Promise<Failed | undefined> {
-    const { api, driver, settings } = this.#parts;
+    const [{ api, settings }, { browserType }] = [this.#parts, this.adapter];
     api.id = undefined;
     const snapshot = await this.#logins.loadResumed();
     const [pattern] = this.#logins.patterns;
-    if (pattern !== undefined && driver.browserType !== 'chromium' && !settings.isExclusive) {
-      throw invalid(`Session "${api.name}" cannot share the refresh "${pattern}" in ${driver.browserType}: ` +
+    if (pattern !== undefined && browserType !== 'chromium' && !settings.isExclusive) {
+      throw invalid(`Session "${api.name}" cannot share the refresh "${pattern}" in ${browserType}: ` +
         'that browser could send a spent token. Use Chromium, or pass `exclusive`.');
     }
     const reason = this.#logins.problemOf(snapshot);
@@ -192,7 +203,7 @@ export class Agent {
   }
 
   #warnAbout({ state, sites, warnings }: Snapshot, isStored: boolean): void {
-    const { api, copy, driver, settings } = this.#parts;
+    const [{ api, copy, settings }, { browserType }] = [this.#parts, this.adapter];
     if (isStored && settings.isUnverified && seemsLoggedOut(state)) {
       api.warn(`No stored cookie looks like a credential, so the work may begin logged out. ${ADVICE.verify}`);
     }
@@ -201,8 +212,8 @@ export class Agent {
       api.warn(`\`sites\` has ${host}, but the session has nothing of that site. Check its spelling.`);
     }
     const rotates = hasRefreshToken(state) || sites.names.some((site) => sites.status(site).rotating.length > 0);
-    if (rotates && driver.browserType !== 'chromium' && !settings.isExclusive) {
-      api.warn(`Rotations are not shared in ${driver.browserType}. Use Chromium, or \`exclusive\` in every agent.`);
+    if (rotates && browserType !== 'chromium' && !settings.isExclusive) {
+      api.warn(`Rotations are not shared in ${browserType}. Use Chromium, or \`exclusive\` in every agent.`);
     }
     for (const warning of warnings) api.warn(warning);
   }
@@ -216,9 +227,9 @@ export class Agent {
       const identity = JSON.stringify(identityOf(state) ?? {});
       if (this.#openedAs === identity) await driver.restore(state);
       else {
-        await driver.open(state, this.#engine);
-        const earlier = this.#tap;
-        if (driver.browserType === 'chromium') this.#tap = await Network.tap(driver, (it) => this.#handle(it));
+        const [earlier, mark] = [this.#tap, this.adapter.browserType === 'chromium' && newMark()];
+        await driver.open(state, mark ? [mark] : []);
+        if (mark) this.#tap = await Network.tap(this.adapter, mark, (it) => this.#handle(it));
         await earlier?.close();
       }
       [this.#openedAs, updates.jar] = [identity, this.#tap];

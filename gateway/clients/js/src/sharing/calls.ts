@@ -1,7 +1,7 @@
 // Makes a request that Playwright sends itself look like one that waits in the browser.
 
 import type { Cookie } from '../types.js';
-import type { ApiCall, SiteRequest } from './driver.js';
+import type { ApiCall, SiteRequest } from './adapter.js';
 import type { Exchange } from './follower.js';
 import { isSentTo } from './protocol/cookies.js';
 

@@ -1,106 +1,93 @@
-// What the engine needs of a browser, and what the browser's side may ask of the engine.
-//
-// The folder `playwright` provides this for JavaScript. The Python package provides it over a pipe, so all values are
-// JSON.
+// The context of the work: opens it with a login, reads it, and replaces the login under its running tabs.
 
-import type { StorageState } from '../types.js';
+import { differences, identityOf } from '../identity.js';
+import { lostOnCapture } from '../losses.js';
+import { folded } from '../session-storage.js';
+import { ignore } from '../tabs.js';
+import type { Cookie, Identity, StorageState } from '../types.js';
+import type { Adapter, Begun, Handle, SiteChoice } from './adapter.js';
+import type { Settings } from './options.js';
+import { hostOf, isEmpty, within } from './states.js';
+import { Traffic } from './traffic.js';
 
-/** A request to a site. Header names are in lower case, and each character of `body` is one byte. */
-export interface SiteRequest {
-  url: string;
-  method: string;
-  headers: Record<string, string>;
-  body: string;
-}
+export class Driver {
+  readonly traffic = new Traffic();
+  /** `open` sets it. */
+  context!: Handle;
+  /** How often tabs were loaded again. */
+  restores = 0;
+  /** Whether the driver itself sets cookies. */
+  isWriting = false;
+  /** That of the last navigation. A context does not tell its options. */
+  #userAgent?: string;
+  /** The identity of the stored login. */
+  #identity?: Identity;
+  /** Whether the work has begun without a login. If it logs in, the context's identity is saved. */
+  #isFirst = false;
 
-/** The status and headers of a site's response. Header names are in lower case. */
-export interface SiteResponse {
-  status: number;
-  headers: Record<string, string>;
-}
+  constructor(readonly adapter: Adapter, readonly settings: Settings) {}
 
-/** A session of the Chrome DevTools Protocol. */
-export interface Cdp {
-  send(method: string, parameters?: object): Promise<unknown>;
-  /** The engine listens to `Fetch.requestPaused` and `Target.receivedMessageFromTarget`. */
-  // eslint-disable-next-line @typescript-eslint/no-explicit-any -- each event has parameters of its own
-  on(event: string, listener: (parameters: any) => void): unknown;
-  detach(): Promise<void>;
-}
+  /** Makes the context, with `marks` among its cookies. It is called again for a login with another identity. */
+  async open(stored: StorageState, marks: Cookie[]): Promise<void> {
+    const [{ adapter }, state] = [this, { ...stored, cookies: [...stored.cookies, ...marks] }];
+    [this.#identity, this.#isFirst] = [identityOf(stored), isEmpty(stored)];
+    if (adapter.lent && this.context) return this.restore(state);
+    await this.close();
+    // `write` reads databases back, since Playwright can lose their records.
+    const isPlain = !adapter.lent && !state.origins.some(({ indexedDB }) => indexedDB?.length);
+    const initial = isPlain ? folded(state) : undefined;
+    this.context = adapter.lent ?? (await adapter.newContext(this.#identity ?? {}, initial));
+    if (!isPlain) await adapter.write(this.context, state);
+    await Promise.all([adapter.observe(this.context), adapter.guard(this.context)]);
+  }
 
-/** A request that Playwright sends itself, for `context.request` or `route.fetch()`. */
-export interface ApiCall {
-  /** It has no cookies. */
-  request: SiteRequest;
-  /**
-   * Sends it, at most once. With `changed`, it sends that instead, and takes a changed URL or body through no redirect.
-   * The result is undefined if the request has failed. The driver keeps the response or the error for its caller.
-   */
-  send(changed?: SiteRequest): Promise<SiteResponse | undefined>;
-  /** The response's body in Base64. */
-  body(): Promise<string>;
-}
+  async read(): Promise<StorageState> {
+    const { state, warnings } = await this.adapter.read(this.context);
+    for (const warning of [...warnings, ...lostOnCapture(JSON.stringify(state))]) this.adapter.engine.warn(warning);
+    if (!this.settings.hasUserAgent) this.warnOfMismatch();
+    if (!this.#isFirst || isEmpty(state)) return state;
+    return { ...state, browserContext: (this.#identity ??= await this.adapter.readIdentity(this.context)) };
+  }
 
-/** What a driver tells and asks the engine about its context. */
-export interface Engine {
-  /** Waits for the requests that may rotate a credential. A tab that closed earlier would lose the new one. */
-  settled(): Promise<void>;
-  /** The browser has given up a request, so no response will come. Each character of `body` is one byte. */
-  cancelled(url: string, body?: string): void;
-  /** Runs the work's own `addCookies` or `clearCookies`, whose result is no rotation. */
-  changeCookies(change: () => Promise<void>): Promise<void>;
-  /** Returns once the call has been sent and its rotation stored. It throws if it must not be sent. */
-  call(call: ApiCall): Promise<void>;
-  warn(warning: string): void;
-}
-
-/** The result of the user's `login`. */
-export interface NewLogin {
-  state: StorageState;
-  /** The hosts that its tabs have shown, in order. */
-  visited: string[];
-  /** The URLs, without their queries, of all its documents and of its scripts' requests. */
-  requested: string[];
-  /** The localStorage that the tabs' inner frames have seen. A browser that partitions it leaves it out of `state`. */
-  framed: StorageState['origins'];
-  /** Whether a request had a `DPoP` header. */
-  usesProofs: boolean;
-}
-
-/** Some sites, and all known ones: `within` of `states.ts` makes a filter of them. */
-export interface SiteChoice {
-  sites: string[];
-  known: string[];
-}
-
-/** One context, and the user's callbacks. `guess` is a page for them, if the user has named none. */
-export interface Driver {
-  /** Playwright's name of the browser's engine, such as `chromium`. */
-  readonly browserType: string;
-  /** The same object for all drivers of one browser, which share one CDP session. */
-  readonly browser: object;
-  /** Only for a context that its owner closes after the `use`. Until then, its pages can spend no credential. */
-  readonly closed?: Promise<unknown>;
-  /** Opens a CDP session with the browser, which is a Chromium. */
-  connect(): Promise<Cdp>;
-  /**
-   * Opens one with a new tab, but only at a Playwright server. That would keep the browser's session after its client
-   * has died, and so hold the requests of all other clients for good. `detach` closes the tab.
-   */
-  connectToTab?(): Promise<Cdp | undefined>;
-  /** Makes the context. Before the work, it may be called again for a state with another identity. */
-  open(state: StorageState, engine: Engine): Promise<void>;
-  /** Adds a cookie with this name at `psp-edge.invalid`, by which the engine finds the context. */
-  mark(name: string): Promise<void>;
-  read(): Promise<StorageState>;
   /** Unloads the tabs of some sites, or of all, replaces their state, and begins to load the tabs again. */
-  restore(state: StorageState, only?: SiteChoice): Promise<void>;
-  /** Runs `check` in a new tab. `host` is the first one that the tab was sent to, and `url` where it has ended. */
-  check(guess: string | undefined): Promise<{ isLoggedIn: boolean; host?: string; url: string }>;
-  /** Runs `login` and `check` in a clean context. Returns the address of the page if `check` is false. */
-  logIn(guess: string | undefined, stored: StorageState): Promise<NewLogin | { failedAt: string }>;
+  async restore(state: StorageState, only?: SiteChoice): Promise<void> {
+    const { adapter, traffic } = this;
+    const has = only ? within(only.sites, only.known) : () => true;
+    const tabs = new Map<Handle, string>();
+    for (const tab of await adapter.tabsOf(this.context)) {
+      const shown = await adapter.urlsOf(tab);
+      const url = traffic.nextUrl(tab) ?? shown[0] ?? '';
+      if ([url, ...shown].map(hostOf).some(has)) tabs.set(tab, url);
+    }
+    this.#identity = identityOf(state);
+    this.restores++;
+    // A page can write its old tokens while it unloads, so that comes first.
+    await adapter.unload([...tabs.keys()]);
+    this.isWriting = true;
+    await adapter.write(this.context, state, only).finally(() => (this.isWriting = false));
+    // The work may have sent a tab elsewhere. The load is not awaited, because its request waits for this restore.
+    for (const [tab, url] of tabs) if (!traffic.nextUrl(tab)) adapter.goto(tab, url, false).catch(ignore);
+  }
+
   /** Lets running requests end, and unloads all tabs. */
-  unload(): Promise<void>;
+  async unload(): Promise<void> {
+    await this.traffic.rest(this.context);
+    await this.adapter.unload(await this.adapter.tabsOf(this.context));
+  }
+
   /** Closes the context, so that the work fails at its next step. It may be called again. */
-  close(): Promise<void>;
+  async close(): Promise<void> {
+    if (this.context) await this.adapter.close(this.context).catch(ignore);
+  }
+
+  begun(request: Begun): void {
+    if (request.isVisit && request.context === this.context) this.#userAgent = request.headers['user-agent'];
+    this.traffic.begun(request);
+  }
+
+  warnOfMismatch(): void {
+    const other = differences(this.#identity ?? {}, { userAgent: this.#userAgent });
+    const advice = 'If the site compares that, start again without a user agent of your own.';
+    if (other) this.adapter.engine.warn(`The login was saved with ${other}, unlike this context. ${advice}`);
+  }
 }

@@ -6,7 +6,7 @@ import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import { PSPError } from '../errors.js';
 import { ignore } from '../tabs.js';
 import { hasPortableKey } from './credentials.js';
-import type { SiteRequest, SiteResponse } from './driver.js';
+import type { SiteRequest, SiteResponse } from './adapter.js';
 import type { Logins, Parts } from './logins.js';
 import { endpointOf } from './patterns.js';
 import { type SiteAnswer, answerOf } from './protocol/answers.js';

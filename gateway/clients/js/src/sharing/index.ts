@@ -1,25 +1,13 @@
-// Joins the parts of `use`, `lock`, `refresh` and `report` for one client.
-//
-// | files                                 | job                                                    |
-// |---------------------------------------|--------------------------------------------------------|
-// | credentials, states, patterns         | what a credential and a site are; no I/O               |
-// | protocol/                             | what becomes of a request, a response or a save; no I/O |
-// | api, lock                             | the server's routes                                    |
-// | agent, logins, saves                  | one `use`, from its start to its end                   |
-// | follower, turns, refreshes, updates   | carry out the protocol while the work runs             |
-// | chromium/                             | holds a context's requests, over CDP                   |
-// | playwright/                           | `Driver` for Playwright                                |
-// | renewal                               | `refresh`, without a browser                           |
+// Joins the parts of `use`, `lock`, `refresh` and `report` for one client. docs/design/engine.md lists them.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { SaveOptions, StorageState } from '../types.js';
+import type { Adapter } from './adapter.js';
 import { Agent } from './agent.js';
 import { type Connection, SessionApi } from './api.js';
-import type { Driver } from './driver.js';
 import { Lock } from './lock.js';
-import type { Settings } from './logins.js';
-import { checkFunction, checkOptions, hostsIn } from './options.js';
-import { refresh } from './renewal.js';
+import { type Settings, checkFunction, checkOptions, hostsIn } from './options.js';
+import { type Renewal, refresh } from './renewal.js';
 import type { HeldLock, LockOptions, RefreshOptions, Renew, Report, Reported } from './types.js';
 
 interface Scope {
@@ -36,10 +24,7 @@ export interface Run<T> {
   lock?: LockOptions;
   /** Ends the waits for a lock and for a login. */
   signal?: AbortSignal;
-  /** Whether the work runs outside the caller's asynchronous context, as a test does. */
-  isLent: boolean;
-  /** Makes the driver. It runs the user's `login` through `inLock`, so that writes in there carry the token. */
-  driver(inLock: <R>(login: () => R) => R): Driver;
+  adapter: Adapter;
   work(agent: Agent): T | Promise<T>;
 }
 
@@ -58,14 +43,16 @@ export class Sharing {
   }
 
   async use<T>(name: string, run: Run<T>): Promise<T> {
-    const { settings } = run;
+    const { adapter, settings } = run;
     const { api, lock } = this.#session(name, run.lock);
     api.signal = run.signal;
-    const driver = run.driver((login) => this.#inside(name, lock, login));
-    const agent = new Agent({ api, lock, driver, settings });
+    // Writes inside the user's `login` carry the token.
+    const call = adapter.run.bind(adapter);
+    adapter.run = (it, tab) => (it === 'login' ? this.#inside(name, lock, () => call(it, tab)) : call(it, tab));
+    const agent = new Agent(adapter, { api, lock, settings });
     const scope = { owner: this.#connection.transport.identity, name, lock, agent };
     const work = () => {
-      if (run.isLent) fixtures.add(scope);
+      if (settings.isLent) fixtures.add(scope);
       return agents.run([...(agents.getStore() ?? []), scope], () => run.work(agent));
     };
     try {
@@ -96,17 +83,18 @@ export class Sharing {
     checkFunction('The second argument of `refresh`', renew);
     checkOptions(options, { site: 'string', login: 'function', lock: 'object' });
     const [site] = options.site === undefined ? [] : hostsIn('site', [options.site]);
-    const { api, lock } = this.#session(name, options.lock);
+    return this.renewing(name, options.lock, (renewal) => refresh(renewal, renew, { ...options, site }));
+  }
+
+  /** Runs a task that sends the stored token itself, under the lock. */
+  renewing<T>(name: string, options: LockOptions | undefined, task: (renewal: Renewal) => Promise<T>): Promise<T> {
+    const { api, lock } = this.#session(name, options);
     const working = this.#working(name).flatMap(({ agent }) => agent ?? []);
-    const counted: Renew = async (state) => {
-      for (const agent of working) agent.renewals++;
-      try {
-        return await renew(state);
-      } finally {
-        for (const agent of working) agent.renewals--;
-      }
-    };
-    const run = () => this.#inside(name, lock, () => refresh(api, lock, counted, { ...options, site }));
+    const count = (step: number) => working.forEach((agent) => (agent.renewals += step));
+    const run = () => api.inspect().then((atCall) => lock.hold(({ token }) => {
+      count(1);
+      return this.#inside(name, lock, () => task({ api, token, atCall })).finally(() => count(-1));
+    }));
     const exclusive = working.findLast(({ isExclusive }) => isExclusive);
     return exclusive ? exclusive.handOver(run) : run();
   }

@@ -5,10 +5,12 @@ import { besideOthers } from '../identity.js';
 import { similarNames } from '../similar.js';
 import { ignore } from '../tabs.js';
 import type { Granted, SessionApi, Snapshot } from './api.js';
+import { Callbacks, type NewLogin } from './callbacks.js';
 import { changes } from './changes.js';
 import { credentialsOf, framesWithoutToken, hasPortableKey } from './credentials.js';
-import type { Driver, NewLogin } from './driver.js';
+import type { Driver } from './driver.js';
 import type { Held, Lock } from './lock.js';
+import type { Settings } from './options.js';
 import { matches } from './patterns.js';
 import { type WorkingCopy, onlySite } from './protocol/copy.js';
 import { ADVICE, REASONS, checkedAt, inFrame, notLoggedIn } from './reasons.js';
@@ -19,23 +21,6 @@ import type { Updates } from './updates.js';
 const FAILURE_MARGIN_MS = 250;
 /** The server takes 512 bytes. */
 const MAX_FAILURE_CHARACTERS = 400;
-
-/** The options of `use`, as the protocol needs them. Sites are given by hosts. */
-export interface Settings {
-  sites?: string[];
-  group: string[];
-  refresh?: string;
-  /** The host of `url`. */
-  host?: string;
-  hasCheck: boolean;
-  hasLogin: boolean;
-  /** Whether the work may begin without a login, to log in itself. */
-  mayStartEmpty: boolean;
-  /** Whether no option and no fixture looks after the login. */
-  isUnverified: boolean;
-  isExclusive: boolean;
-  waitForLogin: number;
-}
 
 /** What the parts of one `use` share. */
 export interface Parts {
@@ -55,6 +40,7 @@ export class Logins {
   /** Whether the user's `login` is running. */
   isRunning = false;
   readonly #parts: Parts;
+  readonly #callbacks: Callbacks;
   readonly #begunAt = performance.now();
   /** The `count` at the last report of a good version. */
   #checkedCount = 0;
@@ -63,6 +49,7 @@ export class Logins {
 
   constructor(parts: Parts) {
     this.#parts = parts;
+    this.#callbacks = new Callbacks(parts.driver.adapter, parts.driver, parts.settings);
     this.#namedHost = parts.settings.host ?? parts.settings.sites?.[0];
   }
 
@@ -131,10 +118,10 @@ export class Logins {
 
   /** Runs `check`, if there is one. Returns the reason for the user if it is false. */
   async check(): Promise<string | undefined> {
-    const { copy, driver, settings } = this.#parts;
+    const { copy, settings } = this.#parts;
     if (!settings.hasCheck) return undefined;
     const start = performance.now();
-    const { isLoggedIn, host, url } = await driver.check(this.#guessPage(copy.base));
+    const { isLoggedIn, host, url } = await this.#callbacks.check(this.#guessPage(copy.base));
     this.#namedHost ??= host;
     const seconds = Math.round((performance.now() - start) / 1000);
     return isLoggedIn ? undefined : `${REASONS.check} for ${seconds} s ${checkedAt(url)}`;
@@ -172,9 +159,9 @@ export class Logins {
   }
 
   async #logIn(token: string, failed: Snapshot, site: string | undefined): Promise<void> {
-    const { api, copy, driver, settings } = this.#parts;
+    const { api, copy, settings } = this.#parts;
     const refuse = (reason: string) => notLoggedIn(api.name, site, reason, ADVICE.mendLogin);
-    const login = await driver.logIn(this.#guessPage(failed.state), failed.state);
+    const login = await this.#callbacks.logIn(this.#guessPage(failed.state), failed.state);
     if ('failedAt' in login) throw refuse(`${REASONS.loginFailed} ${checkedAt(login.failedAt)}`);
     const { state, visited, requested } = login;
     if (login.usesProofs && !hasPortableKey(state)) {

@@ -1,7 +1,6 @@
 // Checks arguments before anything is sent. A misspelled option would otherwise turn a protection off in silence.
 
 import { invalid } from '../errors.js';
-import type { Settings } from './logins.js';
 import { compile } from './patterns.js';
 import { hostOf } from './states.js';
 import type { UseOptions } from './types.js';
@@ -60,20 +59,26 @@ export function checkUseOptions(options: UseOptions<never>): void {
   }
 }
 
-/** What the engine needs to know of checked options. The callbacks stay with the driver. */
-export function settingsOf(
-  { sites, group, refresh, url, create = false, exclusive = false, waitForLogin = 0 }: UseOptions<never>,
-  { hasCheck, hasLogin, isLent }: { hasCheck: boolean; hasLogin: boolean; isLent: boolean },
-): Settings {
+/** What the options do not show once they have left Python. */
+export type Traits = Record<'hasCheck' | 'hasLogin' | 'isLent', boolean>;
+export type Settings = ReturnType<typeof settingsOf>;
+
+/** What the engine needs to know of checked options. Sites are given by hosts. The callbacks stay with the adapter. */
+export function settingsOf(options: UseOptions<never, { baseURL?: string; userAgent?: string }>, traits: Traits) {
+  const { sites, group, refresh, url, context, create = false, exclusive = false, waitForLogin = 0 } = options;
   return {
+    ...traits,
     sites: sites && hostsIn('sites', sites),
     group: group ? hostsIn('group', group) : [],
     refresh,
+    /** The page for `check` and `login`. */
+    url: url ?? sites?.slice(0, 1).find((site) => /^https?:\/\//i.test(site)) ?? context?.baseURL,
     host: url && hostOf(url),
-    hasCheck,
-    hasLogin,
+    hasUserAgent: Boolean(context?.userAgent),
+    /** Whether the work may begin without a login, to log in itself. */
     mayStartEmpty: create,
-    isUnverified: !hasCheck && !hasLogin && waitForLogin === 0 && !isLent,
+    /** Whether no option and no fixture looks after the login. */
+    isUnverified: !traits.hasCheck && !traits.hasLogin && waitForLogin === 0 && !traits.isLent,
     isExclusive: exclusive,
     waitForLogin,
   };

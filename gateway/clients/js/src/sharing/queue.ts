@@ -3,24 +3,14 @@
 /** A mutex. It is not re-entrant. */
 export class Queue {
   #last: Promise<void> = Promise.resolve();
-  #length = 0;
-
-  /** The tasks that run or wait. */
-  get length(): number {
-    return this.#length;
-  }
 
   /** Waits for the turn, and returns the function that ends it. */
   async enter(): Promise<() => void> {
     const before = this.#last;
-    let leave: () => void;
+    let leave!: () => void;
     this.#last = new Promise((resolve) => (leave = resolve));
-    this.#length++;
     await before;
-    return () => {
-      this.#length--;
-      leave();
-    };
+    return leave;
   }
 
   async run<T>(task: () => T | Promise<T>): Promise<T> {

@@ -4,7 +4,6 @@ import { invalid } from '../errors.js';
 import type { StorageState } from '../types.js';
 import type { SessionApi, Sites, Snapshot } from './api.js';
 import { hasRefreshToken } from './credentials.js';
-import type { Lock } from './lock.js';
 import { onlySite } from './protocol/copy.js';
 import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
 import { isEmpty, isSame, partOf, prolonged, sitesIn, within } from './states.js';
@@ -37,23 +36,17 @@ async function chooseSite(api: SessionApi, stored: Snapshot, host?: string): Pro
   throw invalid(`Session "${api.name}" has several sites: pass one of ${stored.sites.names.join(', ')} as \`site\`.`);
 }
 
-/** Returns a state that is newer than the one that was stored at the call, unless `renew` changes nothing. */
-export async function refresh(api: SessionApi, lock: Lock, renew: Renew, options: RefreshOptions) {
-  const atCall = await api.inspect();
-  return lock.hold(async ({ token }) => renewStored(api, await api.load(), { token, renew, options, atCall }));
-}
-
 /** One call of `refresh` that has got the lock. */
-interface Call {
+export interface Renewal {
+  api: SessionApi;
   token: string;
-  renew: Renew;
-  options: RefreshOptions;
   /** The sites at the call. Any later generation is the work of another caller. */
   atCall: Sites;
 }
 
-async function renewStored(api: SessionApi, stored: Snapshot, call: Call): Promise<StorageState> {
-  const { token, renew, options, atCall } = call;
+/** Returns a state that is newer than the one that was stored at the call, unless `renew` changes nothing. */
+export async function refresh({ api, token, atCall }: Renewal, renew: Renew, options: RefreshOptions) {
+  const stored = await api.load();
   let { sites } = stored;
   api.id = sites.body.id;
   const site = await chooseSite(api, stored, options.site);

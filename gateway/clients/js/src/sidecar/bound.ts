@@ -6,7 +6,7 @@ import { spawn } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
 import { type Socket, createConnection } from 'node:net';
 import { PSPError } from '../errors.js';
-import type { Cdp } from '../sharing/driver.js';
+import type { Cdp } from '../sharing/adapter.js';
 import { Pending } from './pipe.js';
 
 const OPEN_TIMEOUT_MS = 10_000;

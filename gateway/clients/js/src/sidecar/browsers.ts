@@ -1,7 +1,7 @@
 // The CDP sessions of Python's browsers: through a bound socket, or else relayed by Python's event loop.
 
 import { EventEmitter } from 'node:events';
-import type { Cdp } from '../sharing/driver.js';
+import type { Cdp } from '../sharing/adapter.js';
 import { BoundCdp } from './bound.js';
 import { Remote } from './pipe.js';
 

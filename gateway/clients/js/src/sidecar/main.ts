@@ -10,12 +10,11 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { HeldLock, LockOptions } from '../sharing/types.js';
-import type { StorageState } from '../types.js';
 import { type Begin, Block, type Place, at, forget } from './blocks.js';
 import { Link } from './browsers.js';
 import { receive } from './network.js';
 import { serve } from './pipe.js';
-import { call, changeCookies, engines, use } from './use.js';
+import { call, changeCookies, tell, use } from './use.js';
 
 /** The time to release locks after Python has gone. */
 const GRACE_MS = 2_000;
@@ -27,12 +26,9 @@ function lock(begin: Begin & { lock: LockOptions }): Promise<unknown> {
   }]));
 }
 
-function refresh(begin: Begin & { lock: LockOptions; site?: string; hasLogin: boolean }): Promise<StorageState> {
-  const { name, site, lock, hasLogin } = begin;
-  return Block.run(begin, (block, sharing) => {
-    const login = hasLogin ? () => block.callInScope<StorageState>('login') : undefined;
-    return sharing.refresh(name, (state) => block.callInScope('renew', { state }), { site, lock, login });
-  });
+function refresh(begin: Begin & { lock: LockOptions }): Promise<void> {
+  return Block.run(begin, (block, sharing) => sharing.renewing(begin.name, begin.lock, ({ token, atCall }) =>
+    block.callInScope('work', { token, atCall: atCall.body })));
 }
 
 async function end(): Promise<void> {
@@ -49,9 +45,7 @@ void serve({
   noteDeletion: (place: Place) => at(place, (sharing) => sharing.noteDeletion(place.name)),
   call,
   changeCookies,
-  settled: ({ use }: { use: number }) => engines.get(use)?.settled(),
-  cancelled: ({ use, url, body }: { use: number; url: string; body: string }) => engines.get(use)?.cancelled(url, body),
-  warn: ({ use, warning }: { use: number; warning: string }) => engines.get(use)?.warn(warning),
+  tell,
   emit: (event: Parameters<typeof Link.emit>[0]) => Link.emit(event),
   receive,
   forget,

@@ -1,65 +1,65 @@
-// `use` for Python: an agent whose `Driver` is `_sharing/playwright/driver.py`.
+// `use` for Python: an agent whose `Adapter` is `_sharing/playwright/adapter.py`.
 
-import type { Driver, Engine, SiteRequest, SiteResponse } from '../sharing/driver.js';
-import { settingsOf } from '../sharing/options.js';
+import type { Adapter, Engine, SiteRequest, SiteResponse } from '../sharing/adapter.js';
+import { type Traits, settingsOf } from '../sharing/options.js';
 import type { LockOptions, UseOptions } from '../sharing/types.js';
 import { type Begin, Block } from './blocks.js';
 import { Link } from './browsers.js';
 import { Remote } from './pipe.js';
 
-interface Use extends Begin {
+const STEPS = [
+  'newContext', 'observe', 'guard', 'write', 'read', 'readIdentity', 'askFrames', 'newTab', 'tabsOf', 'urlsOf',
+  'unload', 'close',
+] as const;
+
+interface Use extends Begin, Pick<Adapter, 'browserType' | 'lent'> {
   link: number;
-  browserType: string;
   options: UseOptions<never>;
-  traits: Parameters<typeof settingsOf>[1];
+  traits: Traits;
   lock: LockOptions;
 }
 
 /** By block. */
-export const engines = new Map<number, Engine>();
+const adapters = new Map<number, Adapter>();
 
-function driverOf(block: Block, link: Link, browserType: string, inLock: <R>(login: () => R) => R): Driver {
+function adapterOf(block: Block, link: Link, { browserType, lent }: Use): Adapter {
   const { python } = block;
+  const steps = STEPS.map((name) => [name, (...args: unknown[]) => python.call('step', { name, args })]);
   return {
+    ...(Object.fromEntries(steps) as Pick<Adapter, (typeof STEPS)[number] | 'engine'>),
     browserType,
+    lent,
     browser: link,
     connect: () => link.connect(),
-    open(state, engine) {
-      engines.set(python.target, engine);
-      return python.call('open', { state });
-    },
-    mark: (name) => python.call('mark', { name }),
-    read: () => python.call('read'),
-    restore: (state, only) => python.call('restore', { state, only }),
-    check: (guess) => python.call('check', { guess }),
-    logIn: (guess, stored) => inLock(() => block.callInScope('log_in', { guess, stored })),
-    unload: () => python.call('unload'),
-    close: () => python.call('close'),
+    goto: (tab, url, mayFail) => python.call('goto', { tab, url, may_fail: mayFail }),
+    run: (callback, tab) => block.callInScope('run', { callback, tab }),
   };
 }
 
 export function use(begin: Use): Promise<void> {
-  const { name, browserType, options, traits, lock } = begin;
-  return Block.run(begin, (block, sharing) => Link.using(begin.link, (link) => sharing.use(name, {
-    settings: settingsOf(options, traits),
-    lock,
-    isLent: traits.isLent,
-    signal: block.python.signal,
-    driver: (inLock) => driverOf(block, link, browserType, inLock),
-    work: () => block.callInScope('work'),
-  }))).finally(() => engines.delete(begin.block));
+  return Block.run(begin, (block, sharing) => Link.using(begin.link, (link) => {
+    const [adapter, settings] = [adapterOf(block, link, begin), settingsOf(begin.options, begin.traits)];
+    adapters.set(begin.block, adapter);
+    const run = { adapter, settings, lock: begin.lock, signal: block.python.signal };
+    return sharing.use(begin.name, { ...run, work: ({ context }) => block.callInScope('work', { context }) });
+  })).finally(() => adapters.delete(begin.block));
+}
+
+/** Calls a method of the engine of a `use`, if that still runs. */
+export function tell({ use, name, args }: { use: number; name: keyof Engine; args: [never, never] }) {
+  return adapters.get(use)?.engine[name](...args);
 }
 
 /** Runs the work of `block`, which changes the cookies of a `use`. */
 export function changeCookies({ use, block }: { use: number; block: number }): Promise<void> {
   const change = () => new Remote(block, Block.signalOf(use)).call('work');
-  return engines.get(use)?.changeCookies(change) ?? change();
+  return adapters.get(use)?.engine.changeCookies(change) ?? change();
 }
 
 /** Shows the engine of a `use` a request of `context.request`. `block` sends it. */
 export async function call({ use, block, request }: { use: number; block: number; request: SiteRequest }) {
   const python = new Remote(block, Block.signalOf(use));
-  await engines.get(use)?.call({
+  await adapters.get(use)?.engine.call({
     request,
     send: (changed) => python.call<SiteResponse>('send', { changed }).catch(() => undefined),
     body: () => python.call('body'),

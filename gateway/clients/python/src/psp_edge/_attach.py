@@ -3,8 +3,9 @@
 import asyncio
 import inspect
 import re
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from importlib import metadata
 from typing import Any, TypeVar
 
@@ -84,13 +85,20 @@ def browser_failed(failure: Exception) -> PSPError:
     return PSPError(f"A step in the browser failed: {why}. {advice}", code="browser_failed")
 
 
-async def _bounded(work: Coroutine[Any, Any, T], timeout: float) -> T:
+@contextmanager
+def as_browser_failure() -> Iterator[None]:
+    """Turns Playwright's errors, and a timeout, into the package's."""
     try:
-        return await within(work, timeout)
+        yield
     except PSPError:
         raise
     except Exception as failure:
         raise browser_failed(failure) from None
+
+
+async def _bounded(work: Coroutine[Any, Any, T], timeout: float) -> T:
+    with as_browser_failure():
+        return await within(work, timeout)
 
 
 async def _attached(address: str, step: Step[T], timeout: float) -> T:
@@ -144,13 +152,8 @@ def run(browser: object, step: Step[T], timeout: float) -> T:
             return thread.submit(asyncio.run, _attached(address, step, timeout)).result()
     if inspect.iscoroutinefunction(context.storage_state):
         raise PSPError("This context is of Playwright's async API: use AsyncPSP.")
-    try:
-        with limit(context, timeout):
-            return drive(step(Target(context)))
-    except PSPError:
-        raise
-    except Exception as failure:
-        raise browser_failed(failure) from None
+    with as_browser_failure(), limit(context, timeout):
+        return drive(step(Target(context)))
 
 
 async def run_async(browser: object, step: Step[T], timeout: float) -> T:

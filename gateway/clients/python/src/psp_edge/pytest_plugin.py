@@ -16,7 +16,7 @@ from ._attach import drive
 from ._client import PSP
 from ._errors import PSPError
 from ._identity import Identity, context_options, identity_of
-from ._sharing.playwright.driver import Lent
+from ._sharing.playwright.adapter import Lent
 
 _MARKER_HELP = "(name, **options): gives `context` and `page` a login of PSP Edge"
 

@@ -3,7 +3,7 @@
 import { randomUUID } from 'node:crypto';
 import { bounded, ignore } from '../../tabs.js';
 import type { Cookie } from '../../types.js';
-import type { Cdp, Driver } from '../driver.js';
+import type { Cdp } from '../adapter.js';
 import { Tunnel } from './tunnel.js';
 
 /** The id of the browser's default context, which commands address by leaving the id out. */
@@ -18,6 +18,12 @@ interface Target {
   browserContextId?: string;
 }
 
+/** Playwright does not tell a context's id, so the context begins with such a cookie. */
+export function newMark(): Cookie {
+  const place = { domain: 'psp-edge.invalid', path: '/' };
+  return { name: randomUUID(), value: '1', ...place, expires: -1, httpOnly: false, secure: false, sameSite: 'Lax' };
+}
+
 export class Frames {
   readonly #cdp: Cdp;
   readonly #contexts = new Map<string, Promise<string | undefined>>();
@@ -26,16 +32,13 @@ export class Frames {
     this.#cdp = cdp;
   }
 
-  /** Playwright does not tell a context's id, so the context gets a cookie for a moment. */
-  async idOf(driver: Driver): Promise<string> {
-    const name = randomUUID();
-    await driver.mark(name);
+  /** Finds the context that has a mark, and removes that. */
+  async idOf(mark: Cookie): Promise<string> {
     for (const id of [...(await this.#created()).toReversed(), DEFAULT_CONTEXT]) {
       const inContext = id ? { browserContextId: id } : {};
       const jar = await this.#cdp.send('Storage.getCookies', inContext).catch(ignore);
-      if (!(jar as { cookies: Cookie[] } | undefined)?.cookies.some((cookie) => cookie.name === name)) continue;
-      const expired = { name, value: '', domain: 'psp-edge.invalid', path: '/', expires: 1 };
-      await this.#cdp.send('Storage.setCookies', { ...inContext, cookies: [expired] });
+      if (!(jar as { cookies: Cookie[] } | undefined)?.cookies.some(({ name }) => name === mark.name)) continue;
+      await this.#cdp.send('Storage.setCookies', { ...inContext, cookies: [{ ...mark, expires: 1 }] });
       return id;
     }
     throw new Error('the browser does not show the context');

@@ -5,7 +5,7 @@
 
 import { bounded, ignore } from '../../tabs.js';
 import type { Cookie } from '../../types.js';
-import type { Cdp, Driver, SiteRequest } from '../driver.js';
+import type { Adapter, Cdp, SiteRequest } from '../adapter.js';
 import type { Exchange, Reply } from '../follower.js';
 import type { Jar } from '../updates.js';
 import { Frames } from './frames.js';
@@ -75,9 +75,9 @@ interface Sent {
   resolve(response?: Paused): void;
 }
 
-/** A session with the whole browser. If the driver has a tab for that, the session ends with the tab. */
-async function connect(driver: Driver): Promise<{ cdp: Cdp; owner: Cdp }> {
-  const [direct, tab] = await Promise.all([driver.connect(), driver.connectToTab?.()]);
+/** A session with the whole browser. If the adapter has a tab for that, the session ends with the tab. */
+async function connect(adapter: Adapter): Promise<{ cdp: Cdp; owner: Cdp }> {
+  const [direct, tab] = await Promise.all([adapter.connect(), adapter.connectToTab?.()]);
   if (!tab) return { cdp: direct, owner: direct };
   const { targetInfo } = (await direct.send('Target.getTargetInfo')) as { targetInfo: { targetId: string } };
   const tunnel = await Tunnel.open(tab, targetInfo.targetId).catch(ignore);
@@ -98,29 +98,29 @@ export class Network {
   #users = 0;
   #enabled = '';
 
-  private constructor(driver: Driver) {
-    this.#browser = driver.browser;
-    this.#session = connect(driver).then(({ cdp, owner }) => {
+  private constructor(adapter: Adapter) {
+    this.#browser = adapter.browser;
+    this.#session = connect(adapter).then(({ cdp, owner }) => {
       const frames = new Frames(cdp);
       cdp.on('Fetch.requestPaused', (paused: Paused) => void this.#route(paused, frames));
       return { owner, cdp, frames };
     });
   }
 
-  /** Passes the requests of a driver's context to `handle`. It holds for documents that load afterwards. */
-  static async tap(driver: Driver, handle: Member['handle']): Promise<Tap> {
-    const network = networks.get(driver.browser) ?? new Network(driver);
-    networks.set(driver.browser, network);
+  /** Passes the requests of the marked context to `handle`. It holds for documents that load afterwards. */
+  static async tap(adapter: Adapter, mark: Cookie, handle: Member['handle']): Promise<Tap> {
+    const network = networks.get(adapter.browser) ?? new Network(adapter);
+    networks.set(adapter.browser, network);
     network.#users++;
-    return bounded(network.#join(driver, { handle, domains: [] })).catch(async (error: unknown) => {
+    return bounded(network.#join(mark, { handle, domains: [] })).catch(async (error: unknown) => {
       await network.#leave();
       throw error;
     });
   }
 
-  async #join(driver: Driver, member: Member): Promise<Tap> {
+  async #join(mark: Cookie, member: Member): Promise<Tap> {
     const { cdp, frames } = await this.#session;
-    const id = await frames.idOf(driver);
+    const id = await frames.idOf(mark);
     const inContext = id ? { browserContextId: id } : {};
     this.#members.set(id, member);
     await this.#enable();

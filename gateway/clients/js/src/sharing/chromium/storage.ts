@@ -5,7 +5,7 @@
 
 import { bounded, ignore } from '../../tabs.js';
 import type { StorageState } from '../../types.js';
-import type { Cdp } from '../driver.js';
+import type { Cdp } from '../adapter.js';
 import { Tunnel } from './tunnel.js';
 
 /** A tab does not respond while it navigates. */

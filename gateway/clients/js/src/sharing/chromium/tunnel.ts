@@ -1,7 +1,7 @@
 // A CDP session with another target, through an existing session. It ends with that one.
 
 import { EventEmitter } from 'node:events';
-import type { Cdp } from '../driver.js';
+import type { Cdp } from '../adapter.js';
 
 interface Message {
   id?: number;

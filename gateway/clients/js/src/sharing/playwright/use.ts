@@ -1,12 +1,13 @@
-// `psp.use` for JavaScript: checks the arguments, and runs an agent with Playwright as its driver.
+// `psp.use` for JavaScript: checks the arguments, and runs an agent with Playwright as its adapter.
 
 import type { Browser, BrowserContext, Page } from 'playwright-core';
 import { invalid } from '../../errors.js';
 import { checkCanShare } from '../../playwright.js';
+import type { Agent } from '../agent.js';
 import type { Sharing } from '../index.js';
 import { checkFunction, checkUseOptions, settingsOf } from '../options.js';
 import type { UseOptions } from '../types.js';
-import { Lent, PlaywrightDriver } from './driver.js';
+import { Lent, PlaywrightAdapter } from './adapter.js';
 
 /** The arguments of `psp.use`, and what the client adds. */
 export interface Use {
@@ -27,22 +28,11 @@ export async function use(sharing: Sharing, { name, browser, rest, timeoutMs }: 
   checkUseOptions(options);
   checkCanShare();
   const [{ check, login }, isLent] = [options, browser instanceof Lent];
-  let driver: PlaywrightDriver | undefined;
-  try {
-    return await sharing.use(name, {
-      settings: settingsOf(options, { hasCheck: Boolean(check), hasLogin: Boolean(login), isLent }),
-      lock: options.lock,
-      isLent,
-      driver: (inLock) => {
-        const locked = login && ((page: Page) => inLock(() => login(page)));
-        return (driver = new PlaywrightDriver(browser as Browser, { ...options, login: locked }, timeoutMs));
-      },
-      work: (agent) => {
-        if (browser instanceof Lent) browser.agent = agent;
-        return work((driver as PlaywrightDriver).context);
-      },
-    });
-  } finally {
-    await driver?.dispose();
-  }
+  const settings = settingsOf(options, { hasCheck: Boolean(check), hasLogin: Boolean(login), isLent });
+  const adapter = new PlaywrightAdapter(browser as Browser, options, timeoutMs);
+  const begin = (agent: Agent) => {
+    if (browser instanceof Lent) browser.agent = agent;
+    return work(agent.context as BrowserContext);
+  };
+  return sharing.use(name, { settings, lock: options.lock, adapter, work: begin }).finally(() => adapter.unguard());
 }

@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 import { members } from '../../errors.js';
 import type { Cookie } from '../../types.js';
 import { type Field, bodyFields, fieldsOf, isCredential, isRefreshToken, isTokenName } from '../credentials.js';
-import type { SiteRequest, SiteResponse } from '../driver.js';
+import type { SiteRequest, SiteResponse } from '../adapter.js';
 import { endpointOf } from '../patterns.js';
 import type { Sent } from './requests.js';
 

@@ -1,7 +1,7 @@
 // Reads what a request is for, and replaces a value in it.
 
 import { type Field, bodyFields, fieldsOf, isTokenName } from '../credentials.js';
-import type { SiteRequest, SiteResponse } from '../driver.js';
+import type { SiteRequest, SiteResponse } from '../adapter.js';
 import { matches } from '../patterns.js';
 
 /** A larger body is an upload, and is not searched. */

@@ -7,7 +7,7 @@ import type { StorageState } from '../../types.js';
 import {
   type Field, entryCredentials, entryFields, isCredential, isOpaque, isRefreshToken, isTokenName,
 } from '../credentials.js';
-import type { SiteRequest } from '../driver.js';
+import type { SiteRequest } from '../adapter.js';
 import { type Entries, type Entry, differingPlaces, entriesOf, hostOf } from '../states.js';
 import {
   type Notes, type SiteAnswer, type StoredAnswer, answerFields, callOf, hashOf, notesOf, replayOf, successorIn,

@@ -8,7 +8,7 @@ The others need neither Playwright nor Node.js, and go through the sidecar only 
 | client, scopes             | join the parts, and find the enclosing lock or `use` |
 | runtime                    | how the same coroutines wait with asyncio or without |
 | sidecar, block, https      | the child process, its callbacks and its requests    |
-| playwright                 | the engine's `Driver` for Playwright                 |
+| playwright                 | the engine's `Adapter` for Playwright                |
 | api, lock, renewal         | the server's routes, and `refresh` without a browser |
 | states, patterns, options  | pure rules                                           |
 

@@ -7,11 +7,10 @@ from concurrent.futures import Future
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
-from .reasons import is_unsent
 from .runtime import Runtime, Task
 from .sidecar import Call, Sidecar, error_of, numbers, reworded
 
-_USERS_CODE = ("check", "log_in", "login", "renew", "send", "body")
+_USERS_CODE = ("run", "send", "body")
 """If the caller is waiting, it runs these itself: they get its context, its cancellation and its Ctrl-C."""
 
 
@@ -79,9 +78,7 @@ class Block:
         if self._interruption:
             raise self._interruption
         if error := reply.get("error"):
-            if "original" in error:
-                raise self._originals[error["original"]]
-            raise error_of(error) from self._originals[error["cause"]] if "cause" in error else None
+            raise self._originals[error["original"]] if "original" in error else error_of(error)
         if self._warning_error:
             raise self._warning_error
         return reply.get("result")
@@ -145,7 +142,7 @@ class Block:
         if not isinstance(error, Exception):
             self._interruption = error
         self._originals.append(error)
-        call.fail(error, original=len(self._originals) - 1, isUnsent=is_unsent(error))
+        call.fail(error, original=len(self._originals) - 1)
 
     async def _pass_warnings(self) -> None:
         while self._warnings:

@@ -11,14 +11,14 @@ from .._base import check_name, format_version
 from .._errors import Answer, PSPError
 from .._retries import Cluster, Request
 from .._types import HeldLock, LockOptions, Reported, State
-from .api import SessionApi
+from .api import SessionApi, Sites
 from .block import Block
 from .https import Https
 from .lock import Lock, lock_settings
 from .options import UseOptions, check_callbacks, hosts_in
-from .playwright.driver import Lent, PlaywrightDriver
+from .playwright.adapter import Lent, PlaywrightAdapter
 from .playwright.link import linked
-from .renewal import checked, refresh
+from .renewal import refresh
 from .runtime import Runtime, Task
 from .scopes import Scope, enclosing, inside
 from .sidecar import Sidecar, numbers, present, started
@@ -35,43 +35,40 @@ class Sharing:
         self, name: str, browser: Any, options: UseOptions, locking: LockOptions | None
     ) -> AsyncIterator[Any]:
         check_name(name)
+        browser, lent = (browser.browser, browser.context) if isinstance(browser, Lent) else (browser, None)
         if not hasattr(browser, "new_context"):
             raise PSPError(
                 "`use` needs a Playwright browser, as `chromium.launch()` returns it: not a context, a page or "
                 "`chromium` itself. Other tools have `lock` and `refresh`."
             )
-        is_lent = isinstance(browser, Lent)
-        real = browser.browser if is_lent else browser
-        traits = {"hasCheck": bool(options.check), "hasLogin": bool(options.login), "isLent": is_lent}
+        traits = {"hasCheck": bool(options.check), "hasLogin": bool(options.login), "isLent": bool(lent)}
         args = {"options": options.for_engine(), "traits": traits, "lock": lock_settings(locking or {})}
 
-        async def log_in(scope: int, **args: Any) -> object:
+        async def run(scope: int, callback: str, tab: int) -> object:
             with self._inside(name, sidecar, scope):
-                return await driver.log_in(**args)
+                return await adapter.run(callback, tab)
 
-        with self.runtime.using(real):
-            sidecar, handlers = started(real, Https()), dict[str, Task](log_in=log_in)
+        with self.runtime.using(browser):
+            sidecar, handlers = started(browser, Https()), dict[str, Task](run=run)
             block = self._block(name, sidecar, handlers)
-            driver = PlaywrightDriver(self.runtime, browser, options, self.cluster.timeout, block)
-            handlers |= {it: getattr(driver, it) for it in driver.METHODS}
-            args |= self._place(name, sidecar) | {"browserType": real.browser_type.name}
-            async with linked(self.runtime, real, sidecar) as link:
+            adapter = PlaywrightAdapter(self.runtime, browser, options, self.cluster.timeout, block)
+            handlers |= {"step": adapter.step, "goto": adapter.goto}
+            args |= {"browserType": browser.browser_type.name, "lent": lent and await adapter.adopt(lent)}
+            async with linked(self.runtime, browser, sidecar) as link:
                 try:
-                    async with block.around("use", link=link, **args) as work:
-                        with self._inside(name, sidecar, work["scope"]):
-                            yield driver.context
+                    async with self._around(block, "use", name, link=link, **args) as work:
+                        yield adapter.objects[work["context"]]
                 finally:
-                    await driver.dispose()
+                    await adapter.dispose()
 
     @asynccontextmanager
     async def lock(self, name: str, options: LockOptions) -> AsyncIterator[HeldLock]:
         api, scope = self._api(name), enclosing(self.cluster, name)
         # Inside a `use`, the block may wait for a page whose request needs a turn. So the engine must have the lock.
-        if scope and (sidecar := scope.sidecar):
-            block = self._block(name, sidecar, {})
-            async with block.around("lock", lock=lock_settings(options), **self._place(name, sidecar)) as work:
-                with self._inside(name, sidecar, work["scope"]):
-                    yield HeldLock(work["token"], block.lost)
+        if scope and scope.sidecar:
+            block = self._block(name, scope.sidecar)
+            async with self._around(block, "lock", name, lock=lock_settings(options)) as work:
+                yield HeldLock(work["token"], block.lost)
         else:
             lock = Lock(api, options, scope.lock if scope else None)
             async with lock.hold_throughout() as held:
@@ -91,21 +88,14 @@ class Sharing:
             raise PSPError(f"The second argument of `refresh` is of type {type(renew).__name__}: pass a function.")
         check_callbacks(login=login)
         host = None if site is None else hosts_in("site", [site])[0]
-        if not (scope and (sidecar := scope.sidecar)):
-            lock = Lock(api, locking or {}, scope.lock if scope else None)
+        if scope and scope.sidecar:
+            block = self._block(name, scope.sidecar)
+            async with self._around(block, "refresh", name, lock=lock_settings(locking or {})) as work:
+                return await refresh(api, work["token"], Sites(work["atCall"]), renew, host, login)
+        lock, at_call = Lock(api, locking or {}, scope.lock if scope else None), await api.inspect()
+        async with lock.hold() as held:
             with inside(Scope(self.cluster, name, lock)):
-                return await refresh(api, lock, renew, host, login)
-
-        def handler(callback: Any) -> Task:
-            async def run(scope: int, **args: State) -> State:
-                with self._inside(name, sidecar, scope):
-                    return checked(await self.runtime.call(callback, *args.values()))
-
-            return run
-
-        block = self._block(name, sidecar, {"renew": handler(renew), "login": handler(login)})
-        args = {"site": host, "hasLogin": bool(login), "lock": lock_settings(locking or {})}
-        return checked(await block.run("refresh", **args, **self._place(name, sidecar)))
+                return await refresh(api, held.token, at_call, renew, host, login)
 
     async def report(self, name: str, site: str, status: str, version: str | None) -> Reported:
         [host] = hosts_in("site", [site])
@@ -132,9 +122,7 @@ class Sharing:
         scope = enclosing(self.cluster, name)
         if not (scope and scope.sidecar):
             return scope.lock.token if scope and scope.lock else None
-        token: str | None = await self._block(name, scope.sidecar, {}).run(
-            "tokenFor", **self._place(name, scope.sidecar)
-        )
+        token: str | None = await self._block(name, scope.sidecar).run("tokenFor", **self._place(name, scope.sidecar))
         return token
 
     def _place(self, name: str, sidecar: Sidecar) -> dict[str, Any]:
@@ -156,10 +144,16 @@ class Sharing:
         number = scope.number if scope and scope.sidecar is sidecar else None
         return {"client": client, "name": name, "scope": number, "token": scope and scope.lock and scope.lock.token}
 
+    @asynccontextmanager
+    async def _around(self, block: Block, method: str, name: str, **args: object) -> AsyncIterator[dict[str, Any]]:
+        async with block.around(method, **args, **self._place(name, block.sidecar)) as work:
+            with self._inside(name, block.sidecar, work["scope"]):
+                yield work
+
     def _inside(self, name: str, sidecar: Sidecar, number: int) -> AbstractContextManager[None]:
         return inside(Scope(self.cluster.identity, name, sidecar=sidecar, number=number))
 
-    def _block(self, name: str, sidecar: Sidecar, handlers: Mapping[str, Task]) -> Block:
+    def _block(self, name: str, sidecar: Sidecar, handlers: Mapping[str, Task] = {}) -> Block:
         return Block(sidecar, self.runtime, handlers, lambda warning: self.warn(name, [warning]))
 
     def _api(self, name: str) -> SessionApi:

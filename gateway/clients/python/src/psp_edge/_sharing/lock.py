@@ -30,21 +30,21 @@ _TRUSTED_SHARE = 0.8
 
 
 def lock_settings(options: LockOptions) -> dict[str, Any]:
-    """The checked options, as the server and the engine name them."""
+    """The checked options, as the server and the engine name them. The engine's turns have a lifetime of their own."""
     if not isinstance(options, dict) or options.keys() - LockOptions.__optional_keys__:
         raise PSPError(f"`lock` is {options!r}: pass a dict with ttl_seconds, wait_seconds or holder.")
     ttl, wait = options.get("ttl_seconds", TTL), options.get("wait_seconds", WAIT)
     check_seconds("ttl_seconds", ttl, 1, 600)
     check_seconds("wait_seconds", wait)
     holder = options.get("holder") or f"{socket.gethostname()[:100]}:{os.getpid()}"
-    return {"ttlSeconds": ttl, "waitSeconds": wait, "holder": holder}
+    return {"waitSeconds": wait, "holder": holder} | ({"ttlSeconds": ttl} if "ttl_seconds" in options else {})
 
 
 class Lock:
     """It is held once. Inside the block of an `outer` lock, it borrows that one: the borrowers take turns."""
 
     def __init__(self, api: SessionApi, options: LockOptions, outer: "Lock | None") -> None:
-        self._api, self._outer, self._settings = api, outer, lock_settings(options)
+        self._api, self._outer, self._settings = api, outer, {"ttlSeconds": TTL, **lock_settings(options)}
         self._ttl: float = self._settings["ttlSeconds"]
         self._has_deleted = False
         """Whether the holder has deleted the session, and has so ended the lock itself."""

@@ -8,6 +8,7 @@ from typing import Any
 from .._errors import PSPError
 from .._tabs import origins_of
 from .patterns import compile_glob
+from .sidecar import present
 from .states import host_of
 
 
@@ -65,9 +66,14 @@ class UseOptions:
             )
 
     def for_engine(self) -> dict[str, object]:
-        """The engine's `UseOptions`. The callbacks and `context` stay with the driver."""
-        lists = {"sites": self.sites, "group": self.group}
-        options: dict[str, object] = {name: hosts_in(name, it) for name, it in lists.items() if it is not None}
-        options |= {name: it for name, it in {"refresh": self.refresh, "url": self.url}.items() if it is not None}
-        flags = {"create": bool(self.create), "exclusive": bool(self.exclusive)}
-        return {**options, **flags, "waitForLogin": self.wait_for_login}
+        """The engine's `UseOptions`. The callbacks stay with the adapter."""
+        lists = {name: it for name, it in {"sites": self.sites, "group": self.group}.items() if it is not None}
+        return present(
+            **{name: hosts_in(name, it) and list(it) for name, it in lists.items()},
+            refresh=self.refresh,
+            url=self.url,
+            create=bool(self.create),
+            exclusive=bool(self.exclusive),
+            waitForLogin=self.wait_for_login,
+            context=present(baseURL=self.context.get("base_url"), userAgent=self.context.get("user_agent")),
+        )

@@ -7,7 +7,6 @@ from .._errors import PSPError
 from .._types import State
 from .api import SessionApi, Sites, SiteStatus, Snapshot
 from .credentials import has_refresh_token
-from .lock import Lock
 from .reasons import FAILED_TWICE, INTERRUPTED, LOGIN_SPENT, MISSING, UNSAVED, is_unsent, not_logged_in
 from .states import is_empty, is_prolonged, is_same, part_of, sites_in, within
 
@@ -46,15 +45,6 @@ async def _choose_site(api: SessionApi, stored: Snapshot, host: str | None) -> s
 
 
 async def refresh(
-    api: SessionApi, lock: Lock, renew: Callable[[State], object], host: str | None, login: Callable[[], object] | None
-) -> State:
-    """Returns a state that is newer than the one that was stored at the call, unless `renew` changes nothing."""
-    at_call = await api.inspect()
-    async with lock.hold() as held:
-        return await _renew_stored(api, held.token, at_call, renew, host, login)
-
-
-async def _renew_stored(
     api: SessionApi,
     token: str,
     at_call: Sites,
@@ -62,7 +52,7 @@ async def _renew_stored(
     host: str | None,
     login: Callable[[], object] | None,
 ) -> State:
-    """What has changed since `at_call` is the work of other callers."""
+    """Runs under the lock. What has changed since `at_call` is the work of other callers."""
     stored = await api.load()
     sites, api.id = stored.sites, stored.sites.id
     site = await _choose_site(api, stored, host)

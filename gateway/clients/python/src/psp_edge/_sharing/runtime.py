@@ -22,7 +22,7 @@ from contextlib import (
 )
 from typing import Any, Protocol, TypeVar
 
-from .._attach import Step, browser_failed, drive, run, run_async
+from .._attach import as_browser_failure, drive
 from .._errors import Answer, PSPError
 from .._limits import limit, within
 from .._retries import Cluster, Request
@@ -44,9 +44,6 @@ class Runtime(Protocol):
 
     async def wait(self, future: Future[Any]) -> None:
         """Waits for a future of another thread."""
-
-    async def step(self, context: object, step: Step[T], timeout: float) -> T:
-        """Reads or writes a context."""
 
     async def bounded(self, call: Callable[[], Any], timeout: float = _CALL_TIMEOUT) -> Any:
         """Makes a call of either API that has no timeout of its own."""
@@ -91,14 +88,9 @@ class AsyncRuntime:
     async def wait(self, future: Future[Any]) -> None:
         await _until_done(future)
 
-    async def step(self, context: object, step: Step[T], timeout: float) -> T:
-        return await run_async(context, step, timeout)
-
     async def bounded(self, call: Callable[[], Any], timeout: float = _CALL_TIMEOUT) -> Any:
-        try:
+        with as_browser_failure():
             return await within(done(call()), timeout)
-        except TimeoutError as failure:
-            raise browser_failed(failure) from None
 
     async def call(self, callback: Callable[..., Any], *arguments: object) -> Any:
         result = callback(*arguments)
@@ -162,15 +154,9 @@ class SyncRuntime:
         else:
             future.result()
 
-    async def step(self, context: object, step: Step[T], timeout: float) -> T:
-        return run(context, step, timeout)
-
     async def bounded(self, call: Callable[[], Any], timeout: float = _CALL_TIMEOUT) -> Any:
-        try:
-            with limit(next(iter(_thread.browsers), None), timeout):
-                return await done(call())
-        except TimeoutError as failure:
-            raise browser_failed(failure) from None
+        with as_browser_failure(), limit(next(iter(_thread.browsers), None), timeout):
+            return await done(call())
 
     async def call(self, callback: Callable[..., Any], *arguments: object) -> Any:
         result = callback(*arguments)

@@ -30,22 +30,22 @@ _FOREIGN_VARIABLES = ("NODE_OPTIONS", "NODE_USE_ENV_PROXY")
 """They are meant for other programs, and could send the API key of a request without TLS through a proxy."""
 _CLASSES = {kind.__name__: kind for kind in (NotLoggedInError, SessionNotFoundError, VersionMismatchError)}
 _FIELDS = ("code", "status", "requestId", "retryAfter", "outcomeUnknown", "sites")
-_OPTIONS = re.compile(r"(?<=`)(waitForLogin|waitSeconds|ttlSeconds|serviceWorkers|storageState|cookieJar)\b")
+_OPTIONS = re.compile(r"(?<=`)(waitForLogin|waitSeconds|ttlSeconds|serviceWorkers|storageState|cookieJar|isVisible)\b")
 numbers = itertools.count(1)
 """For calls, targets and clients."""
 
 
-def _snake_case(name: str) -> str:
+def snake_case(name: str) -> str:
     return re.sub("[A-Z]", lambda capital: f"_{capital[0].lower()}", name)
 
 
 def reworded(message: str) -> str:
     """A message of the engine, with Python's names of the options."""
-    return _OPTIONS.sub(lambda option: _snake_case(option[0]), message)
+    return _OPTIONS.sub(lambda option: snake_case(option[0]), message)
 
 
 def error_of(wire: dict[str, Any]) -> PSPError:
-    fields = {_snake_case(name): wire[name] for name in _FIELDS if name in wire}
+    fields = {snake_case(name): wire[name] for name in _FIELDS if name in wire}
     return _CLASSES.get(wire["name"], PSPError)(reworded(wire["message"]), **fields)
 
 
@@ -68,7 +68,7 @@ class Call:
             self.sidecar.write(present(id=self.id, result=result))
 
     def fail(self, error: BaseException, **more: object) -> None:
-        fields = {name: getattr(error, _snake_case(name)) for name in _FIELDS} if isinstance(error, PSPError) else {}
+        fields = {name: getattr(error, snake_case(name)) for name in _FIELDS} if isinstance(error, PSPError) else {}
         wire = present(name=type(error).__name__, message=str(error), **fields, **more)
         if self.id is not None:
             self.sidecar.write({"id": self.id, "error": wire})

@@ -1,14 +1,41 @@
-"""Shows the engine the requests that Playwright sends itself. They have the context's cookies, but pass no browser."""
+"""Shows the engine a context's requests: those of its pages, and those that Playwright sends itself."""
 
 import base64
 import inspect
 import json
+from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 from urllib.parse import urlencode, urljoin
 
 from ..._tabs import origins_of
 from ..block import Block
 from ..runtime import AsyncRuntime
+
+
+def pass_requests(context: Any, tell: Callable[..., None]) -> None:
+    """Tells the engine when the pages' requests begin and end."""
+
+    def begin(request: Any) -> None:
+        places, is_visit = {"request": id(request), "context": id(context)}, request.is_navigation_request()
+        # A popup's first navigation has no frame.
+        with suppress(Exception):
+            places |= {"frame": id(request.frame), "tab": id(request.frame.page)}
+            is_visit = is_visit and not request.frame.parent_frame
+        if (kind := request.resource_type) in ("document", "script", "fetch", "xhr"):
+            tell("begun", {**places, "type": kind, "url": request.url, "headers": request.headers, "isVisit": is_visit})
+
+    def end(what: object) -> None:
+        tell("ended", id(what))
+
+    context.on("request", begin)
+    context.on("requestfinished", end)
+    context.on("requestfailed", end)
+    context.on("page", lambda page: page.on("close", end))
+    # A request whose body the page does not read never finishes.
+    context.on(
+        "response", lambda it: end(it.request) if it.request.resource_type == "fetch" else None
+    )
 
 
 def _body_of(options: dict[str, Any]) -> bytes:
@@ -34,7 +61,7 @@ def _request_of(options: dict[str, Any], base_url: str) -> dict[str, Any]:
 
 
 def pass_calls(context: Any, use: Block) -> bool:
-    """From now on, the engine decides when such a request leaves. Returns False if this Playwright hides them."""
+    """Lets the engine decide when Playwright's own requests leave. Returns False if this Playwright hides them."""
     # `context.request`, `page.request` and `route.fetch()` of both APIs end in this coroutine.
     sender, base_url = context.request._impl_obj, context._impl_obj._options.get("baseURL") or ""
     if not (fetch := getattr(sender, "_inner_fetch", None)):

@@ -1,7 +1,7 @@
-// Shows the engine the requests that Playwright sends itself. They have the context's cookies, but pass no browser.
+// Shows the engine a context's requests: those of its pages, and those that Playwright sends itself with its cookies.
 
 import type { APIResponse, BrowserContext, Request } from 'playwright-core';
-import type { Engine, SiteRequest } from '../driver.js';
+import type { Engine, Listener, SiteRequest } from '../adapter.js';
 
 interface Options {
   url?: string;
@@ -34,7 +34,30 @@ function requestOf(options: Options, url: string): SiteRequest {
   return { url, method, body, headers: { ...(body && { 'content-type': type }), ...Object.fromEntries(headers) } };
 }
 
-/** From now on, the engine decides when such a request leaves. */
+/** The frame of a request; none for the first navigation of a popup. */
+export function frameOf(request: Request) {
+  try {
+    return request.frame();
+  } catch {
+    return undefined;
+  }
+}
+
+/** Tells a listener when the pages' requests begin and end. */
+export function passRequests(context: BrowserContext, listener: Listener): void {
+  const end = (what: object) => listener.ended(what);
+  context.on('request', (request) => {
+    const [frame, type, url, headers] = [frameOf(request), request.resourceType(), request.url(), request.headers()];
+    if (!['document', 'script', 'fetch', 'xhr'].includes(type)) return;
+    const isVisit = request.isNavigationRequest() && !frame?.parentFrame();
+    listener.begun({ request, frame, tab: frame?.page(), context, type, url, headers, isVisit });
+  });
+  context.on('requestfinished', end).on('requestfailed', end).on('page', (page) => page.on('close', end));
+  // A request whose body the page does not read never finishes.
+  context.on('response', (response) => response.request().resourceType() === 'fetch' && end(response.request()));
+}
+
+/** From now on, the engine decides when a request that Playwright sends itself leaves. */
 export function passCalls(context: BrowserContext, engine: Engine, baseURL: string | undefined): void {
   const sender = context.request as Sender;
   const fetch = sender._innerFetch?.bind(sender);

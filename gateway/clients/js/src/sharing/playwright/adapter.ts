@@ -1,0 +1,122 @@
+// The engine's `Adapter` for Playwright in JavaScript.
+
+import type { Browser, BrowserContext, BrowserContextOptions, Page } from 'playwright-core';
+import { readStorage } from '../../browser.js';
+import { readIdentity } from '../../identity.js';
+import { rewrite } from '../../restore.js';
+import { mirror } from '../../session-storage.js';
+import { ask, bounded, ignore, isOwnTab, originOf, step, unload } from '../../tabs.js';
+import type { Identity, StorageState } from '../../types.js';
+import type { Adapter, Cdp, Engine, SiteChoice } from '../adapter.js';
+import type { Agent } from '../agent.js';
+import { within } from '../states.js';
+import type { UseOptions } from '../types.js';
+import { passCalls, passRequests } from './requests.js';
+
+const FRAME_MS = 1_000;
+
+type Options = UseOptions<Page, BrowserContextOptions>;
+
+/** A browser whose context for the work is made and closed by a test runner, or by the program. */
+export class Lent {
+  /** Set by `use`, for an owner that keeps the context for a long time. */
+  agent?: Pick<Agent, 'checkpoint' | 'takeNewLogins'>;
+
+  constructor(readonly browser: Browser, readonly context: BrowserContext) {}
+
+  newContext = (options?: BrowserContextOptions) => this.browser.newContext(options);
+}
+
+/** The values of an expression in the tabs' inner frames. */
+export async function askFrames<T>(context: BrowserContext, expression: string): Promise<T[]> {
+  const frames = context.pages().flatMap((page) => page.frames())
+    .filter((frame) => frame.parentFrame() && originOf(frame.url()).length > 0);
+  return (await Promise.all(frames.map((frame) => ask<T>(frame, expression, FRAME_MS)))).flatMap((it) => it ?? []);
+}
+
+export class PlaywrightAdapter implements Adapter {
+  readonly browser: Browser;
+  readonly browserType: string;
+  readonly lent?: BrowserContext;
+  readonly closed?: Promise<unknown>;
+  engine!: Engine;
+  /** Gives the guarded context its own `close` back. */
+  unguard: (only?: object) => void = ignore;
+
+  constructor(browser: Browser | Lent, readonly options: Options, readonly timeoutMs: number) {
+    [this.browser, this.lent] = browser instanceof Lent ? [browser.browser, browser.context] : [browser, undefined];
+    this.browserType = this.browser.browserType().name();
+    this.closed = this.lent && new Promise((resolve) => this.lent?.once('close', resolve));
+  }
+
+  connect = () => bounded(this.browser.newBrowserCDPSession());
+  read = (context: BrowserContext) => readStorage({ context }, [], this.timeoutMs);
+  readIdentity = (context: BrowserContext) => readIdentity(context, this.timeoutMs);
+  askFrames = askFrames;
+  newTab = (context: BrowserContext) => step('open a page', this.timeoutMs, context.newPage());
+  tabsOf = (context: BrowserContext) => Promise.resolve(context.pages());
+  urlsOf = (page: Page) => Promise.resolve([page, ...page.frames()].map((it) => it.url()));
+  unload = (pages: Page[]) => Promise.all(pages.map(unload));
+
+  async connectToTab(): Promise<Cdp | undefined> {
+    const { _connection: connection } = this.browser as { _connection?: { isRemote?: () => boolean } };
+    if (!connection?.isRemote?.()) return undefined;
+    const context = await bounded(this.browser.newContext());
+    const session: Cdp = await bounded(context.newPage().then((tab) => context.newCDPSession(tab)));
+    return Object.assign(session, { detach: () => context.close() });
+  }
+
+  /** An undefined `storageState` is named, so that Playwright Test does not put its own in. */
+  newContext(identity: Identity, storageState?: StorageState): Promise<BrowserContext> {
+    const own = Object.entries(this.options.context ?? {}).filter(([, value]) => value !== undefined);
+    const options = { serviceWorkers: 'block' as const, ...identity, ...Object.fromEntries(own), storageState };
+    return step('open a context', this.timeoutMs, this.browser.newContext(options));
+  }
+
+  observe(context: BrowserContext): Promise<void> {
+    passRequests(context, this.engine);
+    return bounded(mirror(context, { everywhere: true }));
+  }
+
+  guard(context: BrowserContext): void {
+    const { engine } = this;
+    const [add, clear] = [context.addCookies.bind(context), context.clearCookies.bind(context)];
+    const close = context.close.bind(context);
+    context.addCookies = (cookies) => engine.changeCookies(() => add(cookies));
+    context.clearCookies = (filter) => engine.changeCookies(() => clear(filter));
+    context.close = () => Promise.resolve();
+    this.unguard = (only = context) => only === context && (context.close = close);
+    context.on('requestfailed', (it) => engine.cancelled(it.url(), it.postDataBuffer()?.toString('latin1') ?? ''));
+    context.on('page', (page) => this.#delayClose(page));
+    for (const page of context.pages()) this.#delayClose(page);
+    passCalls(context, engine, this.options.context?.baseURL);
+  }
+
+  write(context: BrowserContext, state: StorageState, only?: SiteChoice): Promise<void> {
+    return rewrite(context, state, only ? within(only.sites, only.known) : () => true, this.timeoutMs);
+  }
+
+  goto(page: Page, url: string, mayFail: boolean): Promise<number | undefined> {
+    return page.goto(url).then((response) => response?.status(), (failure: unknown) => {
+      if (!mayFail) throw failure;
+      return page.waitForURL(/^chrome-error:/, { timeout: 1_000 }).then(ignore, ignore);
+    });
+  }
+
+  async run(callback: 'check' | 'login', page: Page): ReturnType<Adapter['run']> {
+    const result = await this.options[callback]?.(page);
+    if (typeof result === 'function' || 'waitFor' in Object(result)) return 'uncalled';
+    return result === undefined ? undefined : Boolean(result);
+  }
+
+  close(target: BrowserContext | Page): Promise<void> {
+    this.unguard(target);
+    return bounded(target.close({ reason: 'The shared login has ended: see the result of psp.use.' }), this.timeoutMs);
+  }
+
+  #delayClose(page: Page): void {
+    const close = page.close.bind(page);
+    // A tab of the package's own is closed inside a turn, which must not wait for itself.
+    page.close = (options) => (isOwnTab(page) ? close(options) : this.engine.settled().then(() => close(options)));
+  }
+}

@@ -1,0 +1,159 @@
+"""The `Adapter` of `js/src/sharing/adapter.ts`, which describes each step. An object's handle is its `id`."""
+
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+from ..._attach import Target
+from ..._browser import read_storage
+from ..._errors import PSPError
+from ..._identity import Identity, context_options, read_identity
+from ..._restore import rewrite
+from ..._session_storage import mirror
+from ..._tabs import ask, attempt, done, origins_of, own_tabs, unload
+from ..._types import State
+from ..block import Block
+from ..options import UseOptions
+from ..runtime import Runtime
+from ..sidecar import snake_case
+from ..states import HostFilter, within
+from .requests import pass_calls, pass_requests
+
+_FRAME_TIMEOUT_MS = 1_000
+
+
+@dataclass(frozen=True)
+class Lent:
+    """A browser whose context for the work is made by a test runner."""
+
+    browser: Any
+    context: Any
+
+
+async def _stay_open(**_options: object) -> None:
+    """Takes the place of the work's `context.close`."""
+
+
+class PlaywrightAdapter:
+    def __init__(self, runtime: Runtime, browser: Any, options: UseOptions, timeout: float, block: Block) -> None:
+        self.objects: dict[int, Any] = {}
+        self._runtime, self._browser, self._options, self._timeout = runtime, browser, options, timeout
+        self._block = block
+        self._closers: dict[int, Callable[..., object]] = {}
+        """For what is still open. pytest-playwright has wrapped that of a lent context, and keeps its artifacts."""
+        self._is_disposed = False
+
+    async def step(self, name: str, args: list[Any]) -> object:
+        return await self._runtime.bounded(lambda: getattr(self, f"_{snake_case(name)}")(*args), self._timeout)
+
+    async def goto(self, tab: int, url: str, *, may_fail: bool) -> int | None:
+        try:
+            response = await done(self.objects[tab].goto(url))
+        except Exception:
+            if not may_fail:
+                raise
+            await attempt(self.objects[tab].wait_for_url, re.compile("^chrome-error:"), timeout=1_000)
+            return None
+        return int(response.status) if response else None
+
+    async def run(self, callback: str, tab: int) -> object:
+        result = await self._runtime.call(getattr(self._options, callback), self.objects[tab])
+        if callable(result) or hasattr(result, "wait_for"):
+            return "uncalled"
+        return None if result is None else bool(result)
+
+    async def adopt(self, opened: Any) -> int:
+        """The handle of a context or tab that must be closed, also if the engine has gone."""
+        self.objects[id(opened)], self._closers[id(opened)] = opened, opened.close
+        if self._is_disposed:
+            await self.dispose()
+        return id(opened)
+
+    async def dispose(self) -> None:
+        self._is_disposed = True
+        for handle in list(self._closers):
+            with suppress(PSPError):
+                await self.step("close", [handle])
+
+    async def _new_context(self, identity: Identity, state: State | None = None) -> int:
+        options = {"service_workers": "block", **context_options(identity, self._options.context)}
+        return await self.adopt(await done(self._browser.new_context(**options, storage_state=state)))
+
+    async def _observe(self, context: int) -> None:
+        pass_requests(self.objects[context], self._tell)
+        await mirror(self.objects[context], everywhere=True)
+
+    def _guard(self, handle: int) -> None:
+        context = self.objects[handle]
+        context.add_cookies, context.clear_cookies = map(self._announced, (context.add_cookies, context.clear_cookies))
+        context.close = self._runtime.expose(_stay_open)
+        context.on("requestfailed", self._note_failure)
+        context.on("page", self._delay_close)
+        for page in context.pages:
+            self._delay_close(page)
+        if not pass_calls(context, self._block):
+            self._tell("warn", "This Playwright hides `context.request`, so that must not refresh the login.")
+
+    async def _write(self, context: int, state: State, only: dict[str, list[str]] | None = None) -> None:
+        has: HostFilter = within(only["sites"], only["known"]) if only else lambda _host: True
+        await rewrite(self.objects[context], state, has)
+
+    async def _read(self, context: int) -> object:
+        read = await read_storage(Target(self.objects[context]), [])
+        return {"state": read.state, "warnings": read.warnings}
+
+    async def _read_identity(self, context: int) -> Identity | None:
+        return await read_identity(self.objects[context]) or None
+
+    async def _ask_frames(self, context: int, expression: str) -> list[object]:
+        frames = [it for tab in self.objects[context].pages for it in tab.frames if it.parent_frame]
+        found = [await ask(it, expression, _FRAME_TIMEOUT_MS) for it in frames if origins_of([it.url])]
+        return [it for it in found if it is not None]
+
+    async def _new_tab(self, context: int) -> int:
+        return await self.adopt(await done(self.objects[context].new_page()))
+
+    def _tabs_of(self, context: int) -> list[int]:
+        tabs = {id(page): page for page in self.objects[context].pages}
+        self.objects |= tabs
+        return list(tabs)
+
+    def _urls_of(self, tab: int) -> list[str]:
+        return [it.url for it in (self.objects[tab], *self.objects[tab].frames)]
+
+    async def _unload(self, tabs: list[int]) -> None:
+        for tab in tabs:
+            await unload(self.objects[tab])
+
+    async def _close(self, handle: int) -> None:
+        if close := self._closers.pop(handle, None):
+            self.objects[handle].close = close
+            await done(close(reason="The shared login has ended: see the result of psp.use."))
+
+    def _tell(self, name: str, *args: object) -> None:
+        self._block.sidecar.notify("tell", use=self._block.id, name=name, args=args)
+
+    def _note_failure(self, request: Any) -> None:
+        self._tell("cancelled", request.url, (request.post_data_buffer or b"").decode("latin1"))
+
+    def _delay_close(self, page: Any) -> None:
+        close = page.close
+
+        async def settle_and_close(**options: object) -> None:
+            # A tab of the package's own is closed inside a turn, which must not wait for itself.
+            if page not in own_tabs:
+                await self._runtime.wait(self._block.sidecar.call("tell", use=self._block.id, name="settled", args=[]))
+            await done(close(**options))
+
+        page.close = self._runtime.expose(settle_and_close)
+
+    def _announced(self, change: Callable[..., object]) -> Callable[..., Any]:
+        """The engine must not take the work's own change of cookies for a rotation."""
+
+        async def announce(*arguments: object, **options: object) -> None:
+            async with Block(self._block.sidecar, self._runtime).around("changeCookies", use=self._block.id):
+                await done(change(*arguments, **options))
+
+        return self._runtime.expose(announce)
