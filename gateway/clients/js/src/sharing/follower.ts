@@ -3,7 +3,7 @@
 // The browser sends every request itself, at most once. Only a value in it may be replaced by its successor.
 
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
-import { PSPError } from '../errors.js';
+import { PSPError, hasCode } from '../errors.js';
 import { ignore } from '../tabs.js';
 import { hasPortableKey } from './credentials.js';
 import type { SiteRequest, SiteResponse } from './adapter.js';
@@ -152,7 +152,7 @@ export class Follower {
     if (this.#refusal) return false;
     const patienceMs = need === 'rotating' ? undefined : PATIENCE_MS[this.#hasWaitedInVain ? 'again' : need];
     const hasRun = await this.turns.take({ isAlone, run, patienceMs }).catch((error: unknown) => {
-      if (need === 'rotating' && !endsTurns(error)) throw error;
+      if ((need === 'rotating' && !endsTurns(error)) || hasCode(error, 'spending_cap')) throw error;
       return false;
     });
     this.#hasWaitedInVain ||= !hasRun;

@@ -41,7 +41,8 @@ export class Updates {
   readonly #api: SessionApi;
   /** What compares the copy with the store or the browser never overlaps. */
   readonly #queue = new Queue();
-  #hasLoaded = false;
+  /** The month of the last load. A spending cap must refuse a month's first use before a request spends a token. */
+  #month?: number;
   #update?: Promise<unknown>;
 
   constructor(api: SessionApi) {
@@ -61,13 +62,13 @@ export class Updates {
   /** The same inside `alone`. */
   async load({ sites, state }: Partial<Granted> = {}): Promise<Snapshot> {
     const { copy, tokens } = this;
-    const earlier = copy.stored;
-    const isGiven = sites && sites.body.id === earlier.sites.body.id &&
+    const [earlier, month] = [copy.stored, new Date().getUTCMonth()];
+    const isGiven = sites && month === this.#month && sites.body.id === earlier.sites.body.id &&
       (state || sites.body.version === earlier.version);
     const snapshot = isGiven
       ? { ...earlier, sites, state: state ?? earlier.state, version: sites.body.version }
-      : await this.#api.load(this.#hasLoaded ? earlier : undefined);
-    this.#hasLoaded = true;
+      : await this.#api.load(month === this.#month ? earlier : undefined);
+    this.#month = month;
     const unread = copy.unread(snapshot.sites);
     const answers = new Map<string, StoredAnswer[]>();
     for (const site of unread) {
