@@ -1,4 +1,4 @@
-"""Renders the chart with the guides' values and commands. No `kubectl` runs: `make kubernetes` has a control plane."""
+"""Renders the chart with the guides' values and commands. `make kubernetes` runs the `kubectl` commands."""
 
 import re
 

@@ -6,15 +6,21 @@ import secrets
 from collections.abc import Callable
 
 from control_plane import CORE, Json, run, until
-from stage import NAME, NODES, Stage
+from guide import block, follow
+from stage import NAME, Stage
 
 FIRST = f"{NAME}-0"
 
 
+def with_helpers(stage: Stage, commands: str) -> None:
+    """Runs commands that use the page's `put` and `restart`."""
+    follow(stage, block("Rotate secrets") + commands)
+
+
 def put(stage: Stage, secret: str, file: str, text: str) -> None:
     """Replaces a file of a secret."""
-    patch = json.dumps({"stringData": {file: text}})
-    stage.api.kubectl("patch", "secret", f"{NAME}-{secret}", "--patch-file=/dev/stdin", text=patch)
+    (stage.folder / file).write_text(text)
+    with_helpers(stage, f"put {secret} {file} {file}")
     stage.first_secrets[secret][file] = base64.b64encode(text.encode()).decode()
 
 
@@ -46,15 +52,6 @@ def renew_edge_token(stage: Stage) -> str:
     stage.api.kubectl("wait", "job/token", "--for=condition=complete", "--timeout=1m")
     stage.api.kubectl("delete", "job", "token")
     return base64.b64decode(stage.api.call("GET", f"{CORE}/secrets/{NAME}-edge-token")["data"]["id"]).decode()
-
-
-def restart(stage: Stage) -> None:
-    """Restarts the nodes, and then the edges with a valid token."""
-    stage.api.kubectl("rollout", "restart", NODES)
-    stage.api.kubectl("rollout", "status", NODES, "--timeout=3m")
-    renew_edge_token(stage)
-    stage.api.kubectl("rollout", "restart", f"deployment/{NAME}-edge")
-    stage.api.kubectl("rollout", "status", f"deployment/{NAME}-edge", "--timeout=2m")
 
 
 def the_rendered_chart_is_applied(stage: Stage) -> None:
@@ -95,21 +92,18 @@ def a_revoked_token_for_edges_is_replaced(stage: Stage) -> None:
 
 def the_authority_is_replaced(stage: Stage) -> None:
     """Each step changes one file of the secret, and restarts the pods."""
-    folder, ids = stage.folder / "new-ca", stage.ids()
-    run(stage.pspd, "node", "init-ca", f"--cluster={NAME}", f"--out={folder}")
-    old = base64.b64decode(stage.secrets()["authority"]["ca.crt"]).decode()
+    *prepare, trust_both, switch_key, trust_new = block("Rotate secrets", number=2).splitlines()
+    ids = stage.ids()
     old_issuer = json.loads(stage.pspd_in(FIRST, "cluster", "credentials", "--output=json"))["nodes"][0]["issuer"]
-    new = (folder / "ca.crt").read_text()
-    put(stage, "authority", "ca.crt", new + old)
-    restart(stage)
+    with_helpers(stage, "\n".join([*prepare, trust_both]))
     until_all(stage, "all trust both", lambda node: len(set(node["trusted"])) == 2)
-    put(stage, "authority", "ca.key", (folder / "ca.key").read_text())
-    restart(stage)
+    with_helpers(stage, switch_key)
     until_all(stage, "all have a new certificate", lambda node: node["issuer"] != old_issuer)
-    put(stage, "authority", "ca.crt", new)
-    restart(stage)
+    with_helpers(stage, trust_new)
     until_all(stage, "none trusts the old authority", lambda node: old_issuer not in node["trusted"])
     assert stage.ids() == ids
+    for file in ("ca.crt", "ca.key"):
+        stage.first_secrets["authority"][file] = base64.b64encode((stage.folder / "new" / file).read_bytes()).decode()
 
 
 SCENES = [

@@ -20,7 +20,8 @@ Json = dict[str, Any]
 BRIDGE = "pods"
 ADDRESS = "10.77.0.1"
 PORT = 6443
-NAMESPACE = "play"
+# As in docs/operate/kubernetes.md.
+NAMESPACE = "psp"
 CORE = f"/api/v1/namespaces/{NAMESPACE}"
 APPS = f"/apis/apps/v1/namespaces/{NAMESPACE}"
 # Not the one for nodes: it would evict all pods, because the stand-in for the kubelets sends no heartbeats.

@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import act_credentials
+import act_guide
 import act_lifecycle
 import act_migration
 import act_rollouts
@@ -33,8 +34,10 @@ ACTS: dict[str, Sequence[Scene]] = {
     "migration": act_migration.SCENES,
     "credentials": act_credentials.SCENES,
     "lifecycle": act_lifecycle.SCENES,
+    "guide": act_guide.SCENES,
 }
 WITHOUT_MACHINES = {"migration"}
+WITHOUT_LOAD = {"migration", "guide"}
 
 
 def the_control_plane_starts(stage: Stage) -> None:
@@ -94,7 +97,11 @@ def main() -> int:
     folder.mkdir(parents=True, mode=0o700)
     Path("/run/netns").mkdir(exist_ok=True)
     run("mount", "-t", "tmpfs", "networks", "/run/netns")
-    scenes = ACTS[act] if act in WITHOUT_MACHINES else [the_machines_start, *ACTS[act], every_write_is_read_back]
+    scenes = list(ACTS[act])
+    if act not in WITHOUT_MACHINES:
+        scenes.insert(0, the_machines_start)
+    if act not in WITHOUT_LOAD:
+        scenes.append(every_write_is_read_back)
     problems = perform(Stage(pspd, folder), scenes)
     print(f"play: {len(problems)} problems; logs are in {folder}")
     return 1 if problems else 0

@@ -139,6 +139,9 @@ class Sandbox:
         variables = dict(re.findall(r"^ENV (\w+)=(.*)$", DOCKERFILE.read_text(), re.MULTILINE))
         variables |= {"PATH": "/usr/local/bin:/usr/bin"}
         variables |= {"KUBERNETES_SERVICE_HOST": ADDRESS, "KUBERNETES_SERVICE_PORT": str(PORT)}
+        for source in self.container.get("envFrom", []):
+            files = self.files({"secret": {"secretName": source["secretRef"]["name"]}})
+            variables |= {name: value.decode() for name, value in files.items()}
         for variable in self.container.get("env", []):
             source = variable.get("valueFrom")
             variables[variable["name"]] = self.field(source) if source else variable.get("value", "")

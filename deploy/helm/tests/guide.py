@@ -1,0 +1,30 @@
+"""Runs the blocks of docs/operate/kubernetes.md against the play's control plane."""
+
+import os
+import re
+import shlex
+
+from control_plane import NAMESPACE, run
+from stage import ROOT, Stage
+
+# `kubectl exec` needs a real kubelet, so the stand-in runs these lines.
+EXEC = f"kubectl -n {NAMESPACE} exec "
+# `set -e` alone ignores a failure before `&&`.
+STRICT = 'set -eo pipefail; kubectl() { command kubectl "$@" || exit; }'
+
+
+def block(heading: str, language: str = "sh", number: int = 1) -> str:
+    """A code block directly under a heading."""
+    return run(ROOT / "deploy/guides/block", "operate/kubernetes", heading, language, str(number))
+
+
+def follow(stage: Stage, commands: str) -> None:
+    """Runs commands in the stage's folder, which also stands for the safe. Each must succeed."""
+    path = f"{stage.machines.folder}/bin/new:{os.environ['PATH']}"
+    variables = [f"PATH={path}", f"HOME={stage.folder}", f"KUBECONFIG={stage.api.kubeconfig}"]
+    for part in re.split(f"(?m)^({EXEC}.*)", commands.replace("/media/safe", ".")):
+        if part.startswith(EXEC):
+            pod, command = part.removeprefix(EXEC).split(" -- ")
+            stage.machines.pod(pod).sandbox.execute(*shlex.split(command))
+        else:
+            run("env", "-i", f"--chdir={stage.folder}", *variables, "bash", "-c", f"{STRICT}\n{part}")
