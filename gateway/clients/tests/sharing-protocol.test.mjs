@@ -327,3 +327,22 @@ test('outside Chromium, a pattern needs `exclusive`, and a refresh token warns',
   await assert.rejects(use(assert.fail, { type }), refusal);
   assert.ok(site.works(await stored()));
 });
+
+for (const [kind, stateOf, rotate] of [
+  ['token', undefined, refresh],
+  ['cookie', (token) => jar(cookie('sid', token)), (page) => page.goto()],
+]) {
+  test(`the save of a rotated ${kind} takes no idempotency key, and survives a lost response`, async (t) => {
+    const [{ site, use, stored, warnings }, { fetch: send }, keys] = [await loggedIn(stateOf), globalThis, []];
+    t.mock.method(globalThis, 'fetch', async (url, init) => {
+      const response = await send(url, init);
+      const isFirst = /release/.test(init.headers?.Prefer) && keys.push(init.headers['Idempotency-Key']) === 1;
+      if (!isFirst) return response;
+      await use(rotate);
+      throw new TypeError('fetch failed');
+    });
+    await use((page) => rotate(page).then(() => rotate(page)).then(() => rotate(page)));
+    assert.deepEqual([site.reuses, site.works(await stored()), warnings], [0, true, []]);
+    assert.deepEqual([keys.length > 2, keys.filter(Boolean)], [true, []]);
+  });
+}

@@ -88,7 +88,7 @@ export class Attempts {
     this.#name = request.name ?? request.id ?? '';
     this.#isWrite = request.method !== 'GET';
     this.#isLockWait = request.method === 'POST' && request.path === '/lock';
-    this.#key = this.#isWrite ? randomUUID() : undefined;
+    this.#key = this.#isWrite && !request.isRepeatable ? randomUUID() : undefined;
     // A known leader comes first, if another attempt can follow.
     this.#leader = cluster.attempts > 1 ? cluster.leaders.get(this.#name) : undefined;
   }
@@ -168,7 +168,7 @@ export class Attempts {
     this.#running.add(attempt);
     this.#again = undefined;
     // A wait for a lock is silent by design, and these two routes ignore an idempotency key.
-    const mayRace = !this.#isWrite ||
+    const mayRace = !this.#isWrite || this.#request.isRepeatable ||
       (this.#key && !this.#isLockWait && !['/keys', '/undelete'].includes(this.#request.route ?? ''));
     // If many nodes are silent, the cluster is probably slow, and more attempts would add to its load.
     const delayMs = (RACE_DELAY_MS + bytes / UPLOAD_BYTES_PER_MS) * Math.max(1, this.#running.size - 2);
@@ -210,7 +210,8 @@ export class Attempts {
     if (isExcused) this.#excused = error;
     // What a node said tells more than the silence of another one.
     else if (error.status !== undefined || this.#error?.status === undefined) this.#error = error;
-    this.#isFinal = !(isRetried(error) || isExcused) || (this.#isWrite && this.#maybeApplied && !this.#key);
+    const isRepeatable = !this.#isWrite || this.#key || this.#request.isRepeatable;
+    this.#isFinal = !(isRetried(error) || isExcused) || (this.#maybeApplied && !isRepeatable);
     if (this.#isFinal) {
       // Another attempt of a write may be about to report that it was applied.
       this.#dueAt = performance.now() + (this.#isWrite ? RACE_DELAY_MS : 0);

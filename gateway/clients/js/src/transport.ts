@@ -36,6 +36,8 @@ export interface Request {
   advice?: Record<string, string>;
   /** A key that stays the same over several calls of `send`. */
   idempotencyKey?: string;
+  /** A write that is safe to repeat without a key. */
+  isRepeatable?: boolean;
   /** Does not wait for the end of an outage. */
   failsFast?: boolean;
   /** Only for a load in Playwright's form, in which the cache can read when the cookies expire. */

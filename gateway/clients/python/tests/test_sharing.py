@@ -334,6 +334,28 @@ def test_async_agents_log_in_once_and_share_rotations_also_if_one_is_cancelled(m
     shop.expect(logins=1, rotations=4)
 
 
+@pytest.mark.rare
+def test_an_agent_that_is_cancelled_while_the_page_of_its_check_refreshes_keeps_the_token(shop: Shop) -> None:
+    async def main() -> None:
+        async with async_playwright() as playwright:
+            browser = await playwright.chromium.launch(executable_path=CHROMIUM)
+            agent = asyncio.create_task(AsyncPSP().use(shop.name, browser, **shop.options()).__aenter__())
+            await asyncio.to_thread(until, lambda: shop.control("counts")["held"])
+            # By then, the first `check` has returned. Afterwards, a context would have had the time to close.
+            await asyncio.wait([agent], timeout=2)
+            agent.cancel()
+            await asyncio.wait([agent], timeout=2)
+            shop.control("release")
+            await asyncio.wait([agent])
+            assert (agent.cancelled(), browser.contexts) == (True, [])
+
+    shop.control("expire")
+    shop.control("hold")
+    asyncio.run(asyncio.wait_for(main(), 120))
+    PSP().refresh(shop.name, shop.renew)
+    shop.expect(logins=1, rotations=2)
+
+
 def test_concurrent_refreshes_spend_no_token_twice_and_a_failed_one_is_tried_again(shop: Shop) -> None:
     psp = PSP()
     with ThreadPoolExecutor(4) as threads:

@@ -1,4 +1,4 @@
-// The routes of docs/reference/sharing-api.md for a session. Each write has an idempotency key, so retries are safe.
+// The routes of docs/reference/sharing-api.md for a session. Each write is safe to retry.
 
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -95,7 +95,7 @@ export interface SiteSave {
   isNewLogin?: boolean;
   /** It changes only credentials. */
   isRotation?: boolean;
-  /** Asks the server to release the lock afterwards. */
+  /** Releases the lock, so a repetition gets `lock_lost`. It takes no idempotency key: a tenant has too few. */
   releases?: boolean;
   refresh?: string;
   group?: string[];
@@ -204,7 +204,7 @@ export class SessionApi {
     const query = Object.fromEntries(Object.entries(parameters).filter(([, value]) => value));
     const wishes = [save.isNewLogin && 'new-login', save.isRotation && 'rotation', save.releases && 'release'];
     const headers = { Prefer: ['return=minimal', ...wishes.filter(Boolean)].join(', ') };
-    const answer = await this.#send({ method: 'PUT', query, headers, token, json: state });
+    const answer = await this.#send({ method: 'PUT', query, headers, token, json: state, isRepeatable: save.releases });
     const { kept = [], warnings = [] } = members(answer.text) as { kept?: string[]; warnings?: string[] };
     for (const warning of warnings) this.warn(warning);
     const isReleased = /\brelease\b/.test(answer.headers.get('preference-applied') ?? '');
@@ -291,7 +291,7 @@ export class SessionApi {
     const request: Request = {
       name: this.name,
       id: this.id,
-      idempotencyKey: call.method === 'GET' ? undefined : randomUUID(),
+      idempotencyKey: call.method === 'GET' || call.isRepeatable ? undefined : randomUUID(),
       ...call,
       headers: { ...call.headers, ...(token && { 'PSP-Lock': token }), ...(json && JSON_TYPE) },
       body: json && JSON.stringify(json),

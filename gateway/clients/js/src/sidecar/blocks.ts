@@ -26,6 +26,7 @@ export interface Begin extends Place {
   block: number;
 }
 
+const LEFT = new PSPError('The caller has left.', { code: 'engine_failed' });
 const clients = new Map<number, Sharing>();
 const scopes = new Map<number, Context>();
 /** The blocks in one lock of Python share a context, so that they take turns. */
@@ -64,12 +65,16 @@ export function at<T>({ client, name, scope, token }: Place, task: (sharing: Sha
 
 export class Block {
   readonly python: Remote;
+  /** The same, but it still serves after `interrupt`. */
+  readonly steps: Remote;
+  readonly #interrupted = new AbortController();
   readonly #abandoned = new AbortController();
   #ended?: Promise<unknown>;
 
   private constructor(readonly begin: Begin) {
-    this.python = new Remote(begin.block, this.#abandoned.signal);
-    setMaxListeners(0, this.#abandoned.signal);
+    this.python = new Remote(begin.block, this.#interrupted.signal);
+    this.steps = new Remote(begin.block, this.#abandoned.signal);
+    setMaxListeners(0, this.#interrupted.signal, this.#abandoned.signal);
   }
 
   static async run<T>(begin: Begin, task: (block: Block, sharing: Sharing) => Promise<T>): Promise<T> {
@@ -86,8 +91,16 @@ export class Block {
   /** Python no longer serves this block, or without a number any block. Returns once they have ended. */
   static async abandon({ block }: { block?: number }): Promise<void> {
     const abandoned = [...blocks.values()].filter(({ begin }) => block === undefined || block === begin.block);
-    for (const it of abandoned) it.#abandoned.abort(new PSPError('The caller has left.', { code: 'engine_failed' }));
-    await Promise.allSettled(abandoned.map((it) => it.#ended ?? Promise.resolve()));
+    for (const it of abandoned) it.#abandoned.abort(LEFT);
+    await Promise.allSettled(abandoned.map(({ begin }) => Block.interrupt(begin)));
+  }
+
+  /** Fails a block's waits and callbacks. Returns once it has stored its running rotations, and ended. */
+  static async interrupt({ block }: { block: number }): Promise<void> {
+    const found = blocks.get(block);
+    if (!found) return;
+    found.#interrupted.abort(LEFT);
+    await found.#ended;
   }
 
   static signalOf(block: number): AbortSignal | undefined {

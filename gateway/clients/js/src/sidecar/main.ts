@@ -41,6 +41,7 @@ void serve({
   lock,
   refresh,
   abandon: (which: { block: number }) => Block.abandon(which),
+  interrupt: (which: { block: number }) => Block.interrupt(which),
   tokenFor: (place: Place) => at(place, (sharing) => sharing.tokenFor(place.name)),
   noteDeletion: (place: Place) => at(place, (sharing) => sharing.noteDeletion(place.name)),
   call,

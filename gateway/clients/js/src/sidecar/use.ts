@@ -24,7 +24,7 @@ const adapters = new Map<number, Adapter>();
 
 function adapterOf(block: Block, link: Link, { browserType, lent }: Use): Adapter {
   const { python } = block;
-  const steps = STEPS.map((name) => [name, (...args: unknown[]) => python.call('step', { name, args })]);
+  const steps = STEPS.map((name) => [name, (...args: unknown[]) => block.steps.call('step', { name, args })]);
   return {
     ...(Object.fromEntries(steps) as Pick<Adapter, (typeof STEPS)[number] | 'engine'>),
     browserType,

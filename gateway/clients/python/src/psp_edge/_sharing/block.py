@@ -32,7 +32,7 @@ class Block:
         """The calls for the waiting caller."""
         self._warnings: deque[str] = deque()
         self._news = Future[None]()
-        self._is_idle = self._is_working = False
+        self._is_idle = self._is_working = self._has_steps = False
         self._originals: list[BaseException] = []
         self._interruption: BaseException | None = None
         self._warning_error: Exception | None = None
@@ -100,6 +100,10 @@ class Block:
                 else:
                     await self._serve(call, is_caller=True)
         except BaseException as error:
+            # A page may be in the middle of a refresh. A second cancellation or Ctrl-C does not wait for that.
+            if self._has_steps and not isinstance(error, GeneratorExit):
+                with suppress(BaseException):
+                    await self._runtime.wait(self.sidecar.call("interrupt", block=self.id))
             self.sidecar.notify("abandon", block=self.id)
             raise self._interruption or error from None
         finally:
@@ -116,6 +120,7 @@ class Block:
             self._is_idle = False
             self._handed.append(call)
         else:
+            self._has_steps |= call.method == "step"
             self._spawn(lambda: self._serve(call))
             return
         self._wake()
