@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from reader import Reader
+from reader import Reader, code_blocks
 
 EU = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
 US = ["10.0.1.1", "10.0.1.2", "10.0.1.3"]
@@ -50,7 +50,7 @@ def test_back_up_restore_and_erase(reader: Reader) -> None:
     assert json.loads(reader.run("pspd backup verify --from s3://my-bucket/psp -o json 2>/dev/null"))["erased"] == 1
 
 
-def test_add_regions_and_lose_one(reader: Reader) -> None:
+def add_two_regions(reader: Reader) -> None:
     steps = ("Add a region", "1.", "2.", "3.", "4.", "5.")
     reader.provision(US + AP)
     printed = reader.follow("regions", *steps, "Replicate", on=US)
@@ -58,16 +58,34 @@ def test_add_regions_and_lose_one(reader: Reader) -> None:
     third = {r"\bus\b": "ap", r"10\.0\.1\.": "10.0.2.", "region=1": "region=2"}
     third |= {"add ap": "add ap --nodes 1", "in 1 2 3": "in 1"}
     assert COOKIE in reader.follow("regions", *steps, on=AP, changes=third)
+
+
+def test_add_regions_and_lose_one(reader: Reader) -> None:
+    add_two_regions(reader)
     reader.run(f"pspd node join-token --admin http://{AP[0]}:7400")
     reader.follow("regions", "With three", "Keep a tenant", "Evacuate")
 
     reader.run("echo sid=us | pspd session save far - --url https://shop.example/ --endpoint http://10.0.1.1:7300")
+    reader.follow("regions", "The region restarts")
+    reader.follow("back-up", "1.")
     reader.destroy(US)
     # For a moment after their death, nodes still count as responding.
     reader.run("until [[ $(pspd region status) =~ us\\ +lost ]]; do sleep 1; done")
     reader.follow("regions", "Loss of a region")
     assert "sid=us" in reader.run(WAIT_FOR_LOGIN.replace("load shop", "load far"))
     reader.follow("regions", "A region that is permanently gone")
+    reader.run("until status=$(pspd region status) && [[ ! $status =~ 1\\ +us ]]; do sleep 1; done")
+    reader.follow("restore", "Restore after a loss")
+
+
+def test_remove_a_region(reader: Reader) -> None:
+    reader.provision(US[:1])
+    one_node = {"add us": "add us --nodes 1", "in 1 2 3": "in 1"}
+    reader.follow("regions", "1.", "2.", "3.", "4.", on=US[:1], changes=one_node)
+    reader.run("echo sid=us | pspd session save far - --url https://shop.example/ --endpoint http://10.0.1.1:7300")
+    reader.follow("regions", "Remove a region")
+    reader.run(f"ssh {US[0]} flock running true")
+    assert "sid=us" in reader.run(LOAD.replace("load shop", "load far"))
 
 
 def test_grow_and_shrink(reader: Reader) -> None:
@@ -88,6 +106,34 @@ def test_rotate_every_secret(reader: Reader) -> None:
     reader.follow("rotate-secrets", "Before", "The operator key", "The cluster secret", "The certificate authority")
     assert before and before.isdisjoint(fingerprints())
     assert COOKIE in reader.run(LOAD)
+
+
+def test_revoke_a_token_and_trace_a_request(reader: Reader) -> None:
+    reader.follow("runbooks", "Runbooks")
+    reader.run("pspd node join-token")
+    (token,) = re.findall(r"\b[0-9a-f]{16}\b", reader.run("pspd node join-tokens"))
+    reader.follow("rotate-secrets", "Join tokens", changes={"[0-9a-f]{16}": token})
+    assert token not in reader.run("pspd node join-tokens")
+    reader.follow("traces", "2.")
+    assert COOKIE in reader.run("pspd session load demo --format cookie-header --url https://example.com/")
+
+
+def test_settings_pass_the_check(reader: Reader) -> None:
+    machine = reader.folder / "machines" / reader.localize(EU[0])
+    (install,) = code_blocks("single-sign-on", "2.")
+    reader.run(f"ssh {EU[0]} 'openssl rand -hex 32 >sso-secret; {install}'")
+    for program in ("scale", "fetch-master-key"):
+        (machine / "etc/pspd" / program).symlink_to("/bin/false")
+    # The file ends in `[secrets]` then, where single-sign-on.md adds a line.
+    base = (machine / "etc/pspd/pspd.toml").read_text().split("[stop]")[0]
+    for page in ("deploy", "master-keys", "public-addresses", "runbooks", "scale", "single-sign-on", "traces"):
+        added = re.sub("/etc/pspd|/usr/local/bin", f"{machine}/etc/pspd", "".join(code_blocks(page, "", "toml")))
+        settings = {
+            "master-keys": re.sub(r"master_key = .*", "", base).replace("[secrets]", added),
+            "runbooks": base.replace("[cluster]", f"[cluster]\n{added}"),
+        }.get(page, base + added)
+        (machine / f"etc/pspd/{page}.toml").write_text(settings)
+        reader.run(f"ssh {EU[0]} pspd serve --check --config /etc/pspd/{page}.toml")
 
 
 def test_manage_tenants(reader: Reader) -> None:
