@@ -61,6 +61,7 @@ async function measure(setting, bound) {
   const pairs = [];
   for (let run = 0; run < runs; run++) pairs.push(await measurePair(setting, { isFileFirst: run % 2 === 0 }));
   const ratioOf = ({ file, use }) => use / file;
+  if (runs > 1) console.log(`pairs: ${pairs.map((pair) => ratioOf(pair).toFixed(2)).join(' ')}`);
   const median = pairs.sort((left, right) => ratioOf(left) - ratioOf(right))[Math.floor(runs / 2)];
   const isPass = !bound || ratioOf(median) <= bound;
   if (!isPass) process.exitCode = 1;

@@ -101,8 +101,8 @@ export interface Adapter {
    */
   connectToTab?(): Promise<Cdp | undefined>;
   newContext(identity: Identity, state?: StorageState): Promise<Handle>;
-  /** Mirrors a context's sessionStorage, and tells the engine of its requests. */
-  observe(context: Handle): Promise<void>;
+  /** Mirrors a context's sessionStorage, and tells the engine of requests. The events of `all` slow its pages down. */
+  observe(context: Handle, requests: 'all' | 'documents'): Promise<void>;
   /** Lets the work's calls pass the engine. Its `context.close()` does nothing: there would be nothing left to save. */
   guard(context: Handle): void | Promise<void>;
   /** Replaces the state of some sites, or of all. */

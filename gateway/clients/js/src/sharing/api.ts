@@ -55,14 +55,18 @@ interface SitesBody {
 
 /** The sites of a session at one time. A free name has none. */
 export class Sites {
-  constructor(readonly body: SitesBody = { version: NO_VERSION }) {}
+  readonly #statuses = new Map<string, SiteStatus>();
+
+  constructor(readonly body: SitesBody = { version: NO_VERSION }) {
+    for (const [site, it] of Object.entries(body.sites ?? {})) this.#statuses.set(site, { ...UNKNOWN_SITE, ...it });
+  }
 
   get names(): string[] {
     return Object.keys(this.body.sites ?? {});
   }
 
   status(site: string): SiteStatus {
-    return { ...UNKNOWN_SITE, ...this.body.sites?.[site] };
+    return this.#statuses.get(site) ?? UNKNOWN_SITE;
   }
 
   /** These sites and all others of their groups. */

@@ -79,7 +79,7 @@ export class Callbacks {
     // A navigation or a capture in the middle of a refresh would keep the spent token.
     const rest = (quietMs = QUIET_MS) => traffic.rest(context, quietMs);
     try {
-      await adapter.observe(context);
+      await adapter.observe(context, 'all');
       const tab = await adapter.newTab(context);
       await this.#visit(tab, guess);
       await this.#run('login', tab);

@@ -38,7 +38,8 @@ export class Driver {
     const initial = isPlain ? folded(state) : undefined;
     this.context = adapter.lent ?? (await adapter.newContext(this.#identity ?? {}, initial));
     if (!isPlain) await adapter.write(this.context, state);
-    await Promise.all([adapter.observe(this.context), adapter.guard(this.context)]);
+    const requests = this.settings.hasCheck || this.settings.isExclusive ? 'all' : 'documents';
+    await Promise.all([adapter.observe(this.context, requests), adapter.guard(this.context)]);
   }
 
   async read(): Promise<StorageState> {

@@ -299,7 +299,7 @@ export class Follower {
 
   /** A new document would end the requests of the old one, and with them a refresh whose token is spent. */
   async #deliver({ kind }: Exchange, reply: Reply | undefined): Promise<void> {
-    if (kind === 'document' && reply && !reply.headers.location) {
+    if (kind === 'document' && reply && !reply.headers.location && this.#refreshes.size > 0) {
       await Promise.race([Promise.all(this.#refreshes), sleep(RESPONSE_MS.alone, undefined, { ref: false })]);
     }
     await reply?.pass();

@@ -73,8 +73,8 @@ export class PlaywrightAdapter implements Adapter {
     return step('open a context', this.timeoutMs, this.browser.newContext(options));
   }
 
-  observe(context: BrowserContext): Promise<void> {
-    passRequests(context, this.engine);
+  observe(context: BrowserContext, requests: 'all' | 'documents'): Promise<void> {
+    passRequests(context, this.engine, requests === 'documents');
     return bounded(mirror(context, { everywhere: true }));
   }
 

@@ -1,6 +1,6 @@
 // Shows the engine a context's requests: those of its pages, and those that Playwright sends itself with its cookies.
 
-import type { APIResponse, BrowserContext, Request } from 'playwright-core';
+import type { APIResponse, BrowserContext, Page, Request } from 'playwright-core';
 import type { Engine, Listener, SiteRequest } from '../adapter.js';
 
 interface Options {
@@ -44,15 +44,18 @@ export function frameOf(request: Request) {
 }
 
 /** Tells a listener when the pages' requests begin and end. */
-export function passRequests(context: BrowserContext, listener: Listener): void {
+export function passRequests(context: BrowserContext, listener: Listener, onlyDocuments = false): void {
   const end = (what: object) => listener.ended(what);
   context.on('request', (request) => {
     const [frame, type, url, headers] = [frameOf(request), request.resourceType(), request.url(), request.headers()];
-    if (!['document', 'script', 'fetch', 'xhr'].includes(type)) return;
+    if (type !== 'document' && (onlyDocuments || !['script', 'fetch', 'xhr'].includes(type))) return;
     const isVisit = request.isNavigationRequest() && !frame?.parentFrame();
     listener.begun({ request, frame, tab: frame?.page(), context, type, url, headers, isVisit });
   });
-  context.on('requestfinished', end).on('requestfailed', end).on('page', (page) => page.on('close', end));
+  const follow = (page: Page) => (onlyDocuments ? page.on('framenavigated', end) : page.on('close', end));
+  context.on('requestfailed', end).on('page', follow).pages().forEach(follow);
+  if (onlyDocuments) return;
+  context.on('requestfinished', end);
   // A request whose body the page does not read never finishes.
   context.on('response', (response) => response.request().resourceType() === 'fetch' && end(response.request()));
 }

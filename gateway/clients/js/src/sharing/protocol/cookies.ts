@@ -207,6 +207,7 @@ export class Cookies {
   /** The families of the login, except at sites where the work has one of its own. */
   #followed(): Families {
     const copy = this.#copy;
+    if (copy.superseded.size + copy.own.size === 0) return new Map([...this.#in(copy.base.cookies), ...this.#stored]);
     const stored = [...this.#stored].filter(([, family]) => !copy.isIn(copy.superseded, this.#siteOf(family)));
     const all = [...this.#in(copy.base.cookies), ...stored];
     return new Map(all.filter(([, family]) => !copy.isIn(copy.own, this.#siteOf(family))));

@@ -85,7 +85,7 @@ export class WorkingCopy {
 
   /** Whether a set has a site of this one's group. */
   isIn(set: Set<string>, site: string): boolean {
-    return this.groupOf(site).some((member) => set.has(member));
+    return set.size > 0 && this.groupOf(site).some((member) => set.has(member));
   }
 
   /** Notes a request that signs in or out. After a person's sign-in anywhere, a code may be another user's. */

@@ -81,8 +81,8 @@ class PlaywrightAdapter:
         options = {"service_workers": "block", **context_options(identity, self._options.context)}
         return await self.adopt(await done(self._browser.new_context(**options, storage_state=state)))
 
-    async def _observe(self, context: int) -> None:
-        pass_requests(self.objects[context], self._tell)
+    async def _observe(self, context: int, requests: str) -> None:
+        pass_requests(self.objects[context], self._tell, only_documents=requests == "documents")
         await mirror(self.objects[context], everywhere=True)
 
     def _guard(self, handle: int) -> None:

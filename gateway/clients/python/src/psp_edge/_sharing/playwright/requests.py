@@ -13,7 +13,7 @@ from ..block import Block
 from ..runtime import AsyncRuntime
 
 
-def pass_requests(context: Any, tell: Callable[..., None]) -> None:
+def pass_requests(context: Any, tell: Callable[..., None], *, only_documents: bool) -> None:
     """Tells the engine when the pages' requests begin and end."""
 
     def begin(request: Any) -> None:
@@ -22,16 +22,23 @@ def pass_requests(context: Any, tell: Callable[..., None]) -> None:
         with suppress(Exception):
             places |= {"frame": id(request.frame), "tab": id(request.frame.page)}
             is_visit = is_visit and not request.frame.parent_frame
-        if (kind := request.resource_type) in ("document", "script", "fetch", "xhr"):
+        if (kind := request.resource_type) == "document" or (not only_documents and kind in ("script", "fetch", "xhr")):
             tell("begun", {**places, "type": kind, "url": request.url, "headers": request.headers, "isVisit": is_visit})
 
     def end(what: object) -> None:
         tell("ended", id(what))
 
+    def follow(page: Any) -> None:
+        page.on("framenavigated" if only_documents else "close", end)
+
     context.on("request", begin)
-    context.on("requestfinished", end)
     context.on("requestfailed", end)
-    context.on("page", lambda page: page.on("close", end))
+    context.on("page", follow)
+    for page in context.pages:
+        follow(page)
+    if only_documents:
+        return
+    context.on("requestfinished", end)
     # A request whose body the page does not read never finishes.
     context.on(
         "response", lambda it: end(it.request) if it.request.resource_type == "fetch" else None
