@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { until } from '../../../chaos-tests/browser/cluster.mjs';
 import { SessionApi } from '../js/dist/sharing/api.js';
 import { cookie, jar } from './sharing/scripted.mjs';
@@ -244,3 +245,27 @@ test('a `use` counts as a load and at most a save, however often its cookie rota
   // Two loads, one save, and the look at the limit.
   assert.equal(before - (await remaining()), 4);
 });
+
+test('a logout that looks like a rotation fails `check`, and the checked version stays the last good one', async () => {
+  const { name, site, use, stored, health, warnings } = await withCookie();
+  await use(async (page) => {
+    site.serve = () => ({ cookies: [cookie('sid', `guest-${site.requests.length}`)] });
+    for (let count = 0; count < 8; count++) await page.goto('/bye');
+  }, { check: () => true, script: (page) => ({ isLoggedIn: () => site.works(valueOf(page)) }) });
+  assert.match(warnings.join(), /`check` returned false.*`last-good`/);
+  assert.equal(await health(), 'needs_login');
+  await psp.rollback(name, 'last-good', { force: true });
+  assert.ok(site.works(await stored()));
+});
+
+for (const steady of [0, 3]) {
+  test(`a request that follows a first rotation at once, as a redirect does, after ${steady} without`, async () => {
+    const { site, use, stored } = await withCookie();
+    const { serve } = site;
+    site.serve = (request) => (site.requests.length > steady ? sleep(50, serve(request)) : {});
+    await use(async (page) => {
+      for (let count = 0; count < steady + 4; count++) await page.goto();
+    });
+    assert.deepEqual([site.rotations, site.reuses, site.works(await stored())], [4, 0, true]);
+  });
+}

@@ -198,10 +198,8 @@ impl Merge<'_> {
         let abandons = verdict == Verdict::Replace
             && (is_interrupted || any(members, |entry| entry.unsaved() > 0));
         let spends = catches_up || was_noted || abandons || is_exclusive || rotates;
-        // Without an answer, only the client's word or a refresh token tells the result of a refresh from the cookies of a
-        // logged-out page.
+        // Without an answer, only a refresh token tells the result of a refresh from the cookies of a logged-out page.
         let has_result = catches_up
-            || (rotates && !is_interrupted)
             || (was_noted
                 && !is_interrupted
                 && !self.is_new_login()

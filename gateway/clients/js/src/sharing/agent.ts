@@ -339,14 +339,15 @@ export class Agent {
     if (settings.isExclusive) await driver.unload();
     const hasChanges = () => updates.alone(async () =>
       changedSites(this.#parts, logins, await driver.read()).length > 0);
-    const isChecked = settings.hasCheck && (logins.isUnchecked || (await hasChanges()));
+    const { hasNewCookie } = this.#follower.rotations;
+    const isChecked = settings.hasCheck && (logins.isUnchecked || hasNewCookie || (await hasChanges()));
     const refusal = isChecked ? await this.#check() : undefined;
     await this.#follower.seal();
     if (this.#failure) return;
     if (refusal !== undefined) {
       const { version } = await logins.load();
       if (copy.doubtful.size === 0 && !copy.isOutdated(logins.home)) await logins.report('needs_login', version);
-      throw notLoggedIn(api.name, logins.home, refusal, 'The stored login stays as it was.');
+      throw notLoggedIn(api.name, logins.home, refusal, hasNewCookie ? ADVICE.undo : 'The stored login stays as it was.');
     }
     if (isChecked || !settings.hasCheck) await this.#queue.run(() => this.#save(isChecked ? 'checked' : 'unchecked'));
     if (isChecked) await logins.reportGood();

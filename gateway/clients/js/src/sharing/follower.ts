@@ -128,7 +128,9 @@ export class Follower {
     }
     if (request.headers.dpop && !hasPortableKey(copy.base)) api.warn(`${REASONS.notPortable}. ${ADVICE.ownLogin}`);
     const hasCookie = cookies.sitesAt(request.url).length > 0;
-    const need = cookies.need(request.url, kind) ?? (purpose.pattern && hasCookie ? 'large' : undefined);
+    // A redirect can leave before its predecessor's rotation is known.
+    const isEarly = (this.#running.size > 0 || this.rotations.hasUnsaved) && cookies.isAhead(request);
+    const need = cookies.need(request.url, kind) ?? (isEarly || (purpose.pattern && hasCookie) ? 'large' : undefined);
     const cookie = need === 'rotating' ? 'rolling' : hasCookie ? 'some' : 'none';
     const refresh = kind === 'other' ? undefined : tokens.identify(request, purpose, cookie);
     if (!refresh && !need) return this.#withoutTurn(exchange, purpose);

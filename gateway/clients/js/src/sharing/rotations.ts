@@ -34,6 +34,8 @@ export interface Served {
 const NO_CHANGE: Change = { entries: new Map(), places: [] };
 
 export class Rotations {
+  /** Whether a response has replaced a cookie. That may have been a logout, which only `check` can tell. */
+  hasNewCookie = false;
   readonly #parts: Parts;
   #observations: Observation[] = [];
   #served?: Served;
@@ -74,6 +76,7 @@ export class Rotations {
     await updates.alone(async () => {
       const jar = (await updates.jar?.cookies().catch(ignore)) ?? updates.copy.base.cookies;
       const cookies = updates.cookies.observe(jar, observations, !served?.refresh.purpose.mayRefresh);
+      this.hasNewCookie ||= cookies.hasRotated;
       await this.#tellRotating();
       const isLate = served?.generation !== undefined;
       if (served && !isLate) await this.#storeAnswer(held, served, cookies);

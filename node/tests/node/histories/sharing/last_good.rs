@@ -50,7 +50,7 @@ async fn last_good_has_the_refreshed_token_and_the_spent_one_needs_force() {
 }
 
 #[tokio::test]
-async fn a_rotation_spends_the_earlier_cookie_and_moves_only_a_good_mark_that_holds() {
+async fn a_rotation_spends_the_earlier_cookie_and_marks_no_version_as_good() {
     let (owner, _) = Agent::start().await;
     let holder = owner.lock("@shop").await;
     let rotate = async |base: &str, value: &str| {
@@ -73,7 +73,7 @@ async fn a_rotation_spends_the_earlier_cookie_and_moves_only_a_good_mark_that_ho
     assert_eq!(rotate("1.1", "s2").await["isLastGood"], false);
     roll_back("1.1").await.assert_error(409, "spent_token");
     report("ok").await.with_status(200);
-    assert_eq!(rotate("1.2", "s3").await["isLastGood"], true);
+    assert_eq!(rotate("1.2", "s3").await["isLastGood"], false);
     roll_back("1.2").await.assert_error(409, "spent_token");
 
     report("needs_login").await.with_status(200);

@@ -3,6 +3,7 @@
 // A large cookie comes in numbered chunks whose count can change, so the chunks of one name are followed as a family.
 
 import type { Cookie } from '../../types.js';
+import type { SiteRequest } from '../adapter.js';
 import { isCredentialCookie, isOpaque, isRefreshName, isTokenName } from '../credentials.js';
 import { type Entries, cookieEntry, cookieKey, isLive, ownerOf, prolonged } from '../states.js';
 import type { WorkingCopy } from './copy.js';
@@ -104,6 +105,13 @@ export class Cookies {
   need(url: string, kind: string): Need | undefined {
     const needs = this.#at(url).map(([key, family]) => this.#needOf(key, family, kind));
     return (['rotating', 'large', 'untried'] as const).find((need) => needs.includes(need));
+  }
+
+  /** Whether a request has a value that the login lacks. An earlier response has then just replaced that cookie. */
+  isAhead({ url, headers: { cookie = '' } }: SiteRequest): boolean {
+    const sent = cookie.split('; ');
+    return this.#at(url).some(([, family]) => family.some(({ name, value }) =>
+      !sent.includes(`${name}=${value}`) && sent.some((pair) => pair.startsWith(`${name}=`))));
   }
 
   noteTried(url: string, kind: string): void {
