@@ -14,6 +14,7 @@ import { chromium } from 'playwright';
 import { until } from '../../../chaos-tests/browser/cluster.mjs';
 import { PSP } from '../js/dist/index.js';
 import { Driver } from '../js/dist/sharing/driver.js';
+import { ScriptedSite } from './sharing/scripted.mjs';
 import { call, open, withoutBrowser } from './sharing/visitors.mjs';
 import { startCluster } from './support/cluster.mjs';
 import { startPages } from './support/pages.mjs';
@@ -221,6 +222,40 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
       assert.match(JSON.stringify(await psp.load(name)), /token-3/);
       assert.deepEqual([spent, warnings], [[0, 1, 2].map((number) => `refresh=token-${number}-0123456789`), []]);
     }
+  });
+
+  test('`route.fetch()` sends the cookie that another agent has got since the request was routed', async (t) => {
+    const { site, use, tab } = await loggedIn(t, 'cookies');
+    await tab(async (page) => {
+      await page.route('**/api/refresh', async (route) => {
+        await use((other) => other.request.post(route.request().url()));
+        await route.fulfill({ response: await route.fetch() });
+      });
+      site.expire();
+      assert.ok(await call(page));
+    });
+    assert.deepEqual([site.counts.rotations, site.counts.reuses], [2, 0]);
+  });
+
+  test('a cookie that begins to rotate in a chain of redirects stays alive', async (t) => {
+    const [{ name, psp }, site] = [freeName(), new ScriptedSite()];
+    const server = createServer(({ url, headers: { cookie } }, response) => {
+      const hops = Number(url.slice(1));
+      const next = hops > 0 && site.rotate(cookie);
+      if (next) response.writeHead(302, { 'Set-Cookie': `sid=${next}; HttpOnly`, Location: `/${hops - 1}` });
+      response.end('page');
+    });
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    t.after(() => server.close().closeAllConnections());
+    for (const [login, paths] of [[name, [5]], [`${name}-late`, [0, 0, 5]]]) {
+      await psp.save(login, [{ name: 'sid', value: site.issue(), domain: '127.0.0.1', path: '/', httpOnly: true }]);
+      await psp.use(login, browser, async (context) => {
+        const page = await context.newPage();
+        for (const path of paths) await page.goto(`http://127.0.0.1:${server.address().port}/${path}`);
+      });
+      assert.deepEqual([site.reuses, site.works(JSON.stringify(await psp.load(login)))], [0, true]);
+    }
+    assert.equal(site.rotations, 10);
   });
 
   test('the save of a rotation opens no hidden tab, which would spoil one that the work opens then', async (t) => {

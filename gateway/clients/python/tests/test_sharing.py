@@ -23,7 +23,7 @@ import pytest
 from conftest import MakeClient
 from playwright.async_api import Browser as AsyncBrowser
 from playwright.async_api import async_playwright
-from playwright.sync_api import Browser, Error, Page, sync_playwright
+from playwright.sync_api import Browser, Error, Page, Route, sync_playwright
 from shop import HTTP, Shop, until
 
 from psp_edge import PSP, AsyncPSP, NotLoggedInError, PSPError, PSPWarning, Reported
@@ -169,11 +169,16 @@ class TestSynchronousUse:
             assert one.request.put("/echo", params={"a": 1}, data={"b": "ü"}).json()[0] == "PUT"
             with pytest.raises(Error, match="401"):
                 one.request.get("/redirect/401?/", fail_on_status_code=True)
-            page.route("**/api/refresh", lambda route: route.fulfill(response=route.fetch()))
+
+            def overtaken(route: Route) -> None:
+                one.request.post("/api/refresh")
+                route.fulfill(response=route.fetch())
+
+            page.route("**/api/refresh", overtaken)
             shop.control("expire")
             assert page.evaluate("api()")
             assert one.request.post("/api/refresh").ok
-        shop.expect(logins=1, rotations=3)
+        shop.expect(logins=1, rotations=4)
 
     def test_cookies_that_the_work_sets_are_saved_only_at_its_end(self, browser: Browser, make_shop: MakeShop) -> None:
         psp, shop = PSP(), make_shop("cookies")

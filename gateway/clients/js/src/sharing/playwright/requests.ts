@@ -68,6 +68,9 @@ export function passCalls(context: BrowserContext, engine: Engine, baseURL: stri
   sender._innerFetch = async (options) => {
     const address = options.url ?? options.request?.url() ?? '';
     if (!URL.canParse(address, baseURL)) return fetch(options);
+    // A routed request has the cookies from before its turn. Without them, Playwright adds the newest.
+    const { cookie, ...others } = options.headers ?? options.request?.headers() ?? {};
+    if (cookie && cookie === options.request?.headers().cookie) options = { ...options, headers: others };
     const request = requestOf(options, new URL(address, baseURL).href);
     let sent: Promise<APIResponse> | undefined;
     await engine.call({

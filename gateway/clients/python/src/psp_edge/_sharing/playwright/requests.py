@@ -78,6 +78,10 @@ def pass_calls(context: Any, use: Block) -> bool:
 
     async def pass_call(*arguments: Any, **keywords: Any) -> Any:
         options = dict(signature.bind(*arguments, **keywords).arguments)
+        # A routed request has the cookies from before its turn. Without them, Playwright adds the newest.
+        if routed := options.get("request"):
+            given = (options.get("headers") or routed.headers).items()
+            options["headers"] = dict(it for it in given if it != ("cookie", routed.headers.get("cookie")))
         try:
             request = _request_of(options, base_url)
         except (TypeError, ValueError, AttributeError):
