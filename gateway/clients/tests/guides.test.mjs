@@ -26,6 +26,8 @@ let cluster, display;
 let tenants = 0;
 
 before(async () => {
+  // A reader gives all tools one CHROMIUM, and so one user agent.
+  process.env.HEADLESS_SHELL = '';
   cluster = await startCluster(1, { args: ['--set', 'webhooks.allow=["127.0.0.1"]'] });
   if (process.env.RARE) display = await startDisplay();
 });

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { cp, mkdtemp, readFile, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -315,16 +316,36 @@ test('a login keeps the hosts of its site that it never visited', RARE, async (t
   assert.deepEqual([...new Set(domains)].sort(), ['app.shop.localhost', 'other.localhost', 'shop.localhost']);
 });
 
-test("a token in another site's frame is saved with the login, and one for a bound key is named", RARE, async (t) => {
+test("a token in another site's frame is saved or named, and one for a bound key is named", RARE, async (t) => {
   const site = await startPages(t, {
     '/framed': (at) => `<iframe src="${at('vault')}/vault"></iframe>`,
     '/vault': () => '<body><script>localStorage.token = "0123456789abcdef"; document.body.append("Welcome")</script>',
     '/bound': () => `<body><script>localStorage.token = "0123456789abcdef";
       fetch('/api', { headers: { DPoP: 'proof' } }).then(() => document.body.append('Welcome'))</script>`,
   });
-  const logIn = (name, path) => start(t, ['login', name, site.at('shop') + path, '--until', 'text=Welcome']);
-  await logIn('framed', '/framed').ends(0, /Saved shop\.localhost, vault\.localhost/);
-  assert.match(JSON.stringify(await psp.load('framed')), /vault.*0123456789abcdef/);
+  const logIn = (name, path, env) =>
+    start(t, ['login', name, site.at('shop') + path, '--until', 'text=Welcome'], { env });
+  // A private window of the whole browser blocks the storage of other sites' frames. The headless shell does not.
+  const denied = logIn('framed', '/framed');
+  await denied.says(/denies storage.*not portable/);
+  denied.child.kill('SIGINT');
+  const REAL_CHROMIUM = process.env.HEADLESS_SHELL;
+  await t.test('if it can be', { skip: !existsSync(REAL_CHROMIUM) && 'needs the headless shell' }, async () => {
+    await logIn('framed', '/framed', { REAL_CHROMIUM }).ends(0, /Saved vault\.localhost/);
+    assert.match(JSON.stringify(await psp.load('framed')), /vault.*0123456789abcdef/);
+  });
+
+  // Without Playwright's list of features, the browser partitions storage as a person's does.
+  const [profile, args] = [await folderOf(t), ['--remote-debugging-port=0', '--disable-features=None']];
+  const context = await chromium.launchPersistentContext(profile, { executablePath: process.env.CHROMIUM, args });
+  try {
+    await context.addCookies([cookie('shop')]);
+    await (await context.newPage()).goto(`${site.at('shop')}/framed`);
+    const [port] = (await readFile(join(profile, 'DevToolsActivePort'), 'utf8')).split('\n');
+    await start(t, ['login', 'parted', site.at('shop'), '--from-cdp', port]).ends(0, /frame of .*vault.*not portable/);
+  } finally {
+    await context.close();
+  }
   await logIn('bound', '/bound').ends(1, /Not portable: shop\.localhost.*Nothing was saved/s);
 });
 

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
+import { existsSync } from 'node:fs';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { createServer, request as forward } from 'node:http';
 import { tmpdir } from 'node:os';
@@ -198,7 +199,8 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
     const app = (storage) => `<script>${storage} const renew = async () =>
       write((await (await fetch('/again',
         { method: 'POST', body: 'refresh=' + await read() })).json()).refresh)</script>`;
-    for (const path of ['/database', '/framed']) {
+    // The whole browser denies storage to other sites' frames.
+    for (const path of existsSync(process.env.HEADLESS_SHELL) ? ['/database', '/framed'] : ['/database']) {
       const [{ name, psp, use, warnings }, spent] = [freeName(), []];
       const site = await startPages(t, {
         '/database': () => app(DATABASE),

@@ -109,7 +109,8 @@ test('a tab gets sessionStorage once, and its last state counts', RARE, async (t
     await first.close();
   });
   const [{ localStorage, sessionStorage }] = (await stored()).origins;
-  assert.deepEqual([localStorage, sessionStorage.length, sessionStorage[0].value], [[], 2, '2']);
+  const step = sessionStorage.find(({ name }) => name === 'step');
+  assert.deepEqual([localStorage, sessionStorage.length, step.value], [[], 2, '2']);
   await use(async (context) => {
     const page = await open(context, site);
     await page.evaluate('storage.clear()');

@@ -1,7 +1,7 @@
 // Gets a login out of a browser: from a new window in which a person logs in, or from one that runs already.
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { BrowserContext, LaunchOptions, Page } from 'playwright-core';
+import type { BrowserContext, LaunchOptions, Page, WebError } from 'playwright-core';
 import { withTarget } from '../attach.js';
 import { readStorage } from '../browser.js';
 import { PSPError, invalid } from '../errors.js';
@@ -51,7 +51,7 @@ export interface Found extends Reading {
   bound: string[];
   /** The hosts that a new window has sent requests to. The stored login of other hosts stays. */
   requested?: string[];
-  /** The origins of inner frames that have a token, and whether a tab has shown their site, too. */
+  /** The origins of inner frames that have a token, and whether a tab may have shown their site, too. */
   framed?: { origin: string; wasShown: boolean }[];
   /** Whether a page has shown `until`, and the whole login was read. */
   isConfirmed?: boolean;
@@ -156,6 +156,12 @@ async function observe(context: BrowserContext, url: string, options: WindowOpti
   context.on('request', (request) => {
     if ('dpop' in request.headers()) proving.add(siteAt(frameOf(request)?.url() ?? request.url()));
   });
+  const nameDenial = (failure: WebError) => {
+    if (!/localStorage.*Access is denied/.test(failure.error().message)) return;
+    context.off('weberror', nameDenial);
+    options.tell("This browser denies storage to another site's frame. If the login needs that, it is not portable.");
+  };
+  context.on('weberror', nameDenial);
   await page.locator(options.until ?? 'html').count().catch(() => {
     throw invalid(`The selector "${options.until}" is invalid: use CSS, or a text as in "text=Sign out".`);
   });
@@ -218,6 +224,8 @@ export function fromRunning(address: string, origins: string[], until?: string):
     const browserContext = await readIdentity(target.context, STEP_TIMEOUT_MS);
     const reading = await readStorage(target, origins, STEP_TIMEOUT_MS);
     const bound = await boundSites(target.context);
-    return { ...reading, state: { ...reading.state, browserContext }, bound, doubt, isConfirmed };
+    const framed = framesWithoutToken(await askFrames({ pages: () => tabs }, READ_FRAME), EMPTY_STATE)
+      .map((origin) => ({ origin, wasShown: true }));
+    return { ...reading, state: { ...reading.state, browserContext }, bound, doubt, isConfirmed, framed };
   });
 }

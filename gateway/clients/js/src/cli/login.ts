@@ -119,8 +119,9 @@ export async function logInByHand(
   // A site that only a frame has shown cannot have another login of the person.
   const joined = (found.framed ?? []).filter(({ wasShown }) => !wasShown && !named).map(({ origin }) => siteAt(origin))
     .filter((site) => !stored.sites.status(site).stored);
-  chosen = [...new Set([...chosen, ...joined])];
   const present = sitesOf(found.state);
+  // The page's own site may then have no part of the login.
+  if (joined.length > 0) chosen = [...new Set([...chosen.filter((site) => present.includes(site)), ...joined])];
   const doubt = doubtOf(found, chosen);
   const hasChosen = chosen.some((site) => present.includes(site));
   const isSettled = (named || found.isConfirmed) && !doubt && hasChosen;
@@ -129,7 +130,7 @@ export async function logInByHand(
   else if (doubt && !hasChosen) throw inDoubt(doubt);
   const others = present.filter((site) => !chosen.includes(site));
   if (opensWindow && others.length > 0) tell(`Left out: ${others.join(', ')}. If the login needs one, use --sites.`);
-  for (const { origin } of (found.framed ?? []).filter((it) => others.includes(siteAt(it.origin)))) {
+  for (const { origin } of (found.framed ?? []).filter((it) => !chosen.includes(siteAt(it.origin)))) {
     tell(`A frame of ${origin} has a token. If the login needs it, it is not portable without that site.`);
   }
 

@@ -28,7 +28,7 @@ export class Lent {
 }
 
 /** The values of an expression in the tabs' inner frames. */
-export async function askFrames<T>(context: BrowserContext, expression: string): Promise<T[]> {
+export async function askFrames<T>(context: Pick<BrowserContext, 'pages'>, expression: string): Promise<T[]> {
   const frames = context.pages().flatMap((page) => page.frames())
     .filter((frame) => frame.parentFrame() && originOf(frame.url()).length > 0);
   return (await Promise.all(frames.map((frame) => ask<T>(frame, expression, FRAME_MS)))).flatMap((it) => it ?? []);
