@@ -347,7 +347,7 @@ export class Agent {
     if (refusal !== undefined) {
       const { version } = await logins.load();
       if (copy.doubtful.size === 0 && !copy.isOutdated(logins.home)) await logins.report('needs_login', version);
-      throw notLoggedIn(api.name, logins.home, refusal, hasNewCookie ? ADVICE.undo : 'The stored login stays as it was.');
+      throw notLoggedIn(api.name, logins.home, refusal, hasNewCookie ? ADVICE.undo : ADVICE.stays);
     }
     if (isChecked || !settings.hasCheck) await this.#queue.run(() => this.#save(isChecked ? 'checked' : 'unchecked'));
     if (isChecked) await logins.reportGood();

@@ -29,6 +29,7 @@ export const ADVICE = {
   keepAll: 'To keep the changes of all agents, use `exclusive` in each.',
   goBack: 'If it was deleted, `undelete` it before a new login takes its name. ' +
     'After a logged-out save, `rollback` to `last-good`.',
+  stays: 'The stored login stays as it was.',
   undo: 'Replaced cookies were saved already. If the work has logged out, `rollback` to `last-good` with `force`.',
   mendLogin: 'Make `login` wait until the site has logged in, and check the credentials, `url` and `sites`.',
   mendSites: 'Add all sites of the sign-on to `sites`. A login that a page keeps in memory cannot be shared.',

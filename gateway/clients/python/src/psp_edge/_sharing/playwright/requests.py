@@ -40,9 +40,7 @@ def pass_requests(context: Any, tell: Callable[..., None], *, only_documents: bo
         return
     context.on("requestfinished", end)
     # A request whose body the page does not read never finishes.
-    context.on(
-        "response", lambda it: end(it.request) if it.request.resource_type == "fetch" else None
-    )
+    context.on("response", lambda it: end(it.request) if it.request.resource_type == "fetch" else None)
 
 
 def _body_of(options: dict[str, Any]) -> bytes:
