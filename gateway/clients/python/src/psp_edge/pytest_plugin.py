@@ -81,7 +81,7 @@ def _psp_login(request: Any) -> Iterator[None]:
     if options.get("url") and context.get("base_url"):
         options["url"] = urljoin(context["base_url"], options["url"])
     _add_context_options(request, names[0], context)
-    browser = Lent(request.getfixturevalue("browser"), request.getfixturevalue("context"))
+    browser: Any = Lent(request.getfixturevalue("browser"), request.getfixturevalue("context"))
     with suppress(_NotPassedError), PSP().use(names[0], browser, context=context, **options):
         yield
         if not getattr(request.node, "_psp_has_passed", False):

@@ -6,8 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
-from ..._attach import Target
-from ..._browser import read_storage
+from ..._browser import Target, read_storage
 from ..._errors import PSPError
 from ..._identity import Identity, context_options, read_identity
 from ..._restore import rewrite
