@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { PSP } from '../js/dist/index.js';
 import { startCluster } from './support/cluster.mjs';
@@ -49,18 +50,17 @@ test('locks, refreshes and saves by site lose nothing when the idempotency keys 
     };
     const answer = await fetch(`${env.PSP_ENDPOINT}/api/v2/sessions/@shop`, { method: 'PATCH', headers, body: '{}' });
     const text = await answer.text();
-    // Only a repetition tells whether a write with an unknown outcome has used its key.
-    if (answer.status === 504 && !t.signal.aborted) return spendKey(key);
-    assert.ok(answer.ok || [429, 503].includes(answer.status), text);
+    assert.ok(answer.ok || [429, 503, 504].includes(answer.status), text);
     return answer.ok;
   };
   await psp.save('shop', login({ a: 'first', b: 'first' }));
   let keys = 1;
   await Promise.all(Array.from({ length: WRITERS }, async () => {
-    while (keys < MAX_KEYS && !t.signal.aborted) {
-      // A session also limits its recent requests, so this takes at least 100 s.
-      if (await spendKey()) keys++;
-      else await new Promise((resolve) => setTimeout(resolve, 250));
+    while (keys++ < MAX_KEYS) {
+      // A session also limits its recent requests, so this takes at least 100 s. A write that has failed may have used
+      // its key, so each key is repeated until it succeeds.
+      const key = randomUUID();
+      while (!t.signal.aborted && !(await spendKey(key))) await sleep(250);
     }
   }));
 
