@@ -120,8 +120,9 @@ export async function logInByHand(
   const joined = (found.framed ?? []).filter(({ wasShown }) => !wasShown && !named).map(({ origin }) => siteAt(origin))
     .filter((site) => !stored.sites.status(site).stored);
   const present = sitesOf(found.state);
-  // The page's own site may then have no part of the login.
-  if (joined.length > 0) chosen = [...new Set([...chosen.filter((site) => present.includes(site)), ...joined])];
+  // A confirmed login may be wholly in a frame. Otherwise the frame could be an advertisement on a logged-out page.
+  if (found.isConfirmed && joined.length > 0) chosen = chosen.filter((site) => present.includes(site));
+  chosen = [...new Set([...chosen, ...joined])];
   const doubt = doubtOf(found, chosen);
   const hasChosen = chosen.some((site) => present.includes(site));
   const isSettled = (named || found.isConfirmed) && !doubt && hasChosen;
