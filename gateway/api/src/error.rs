@@ -163,7 +163,7 @@ codes! {
     /// Another region may have taken over the session. Retry after a second, or read with `consistency=local`.
     RegionLease 503 "region_lease" "Another region may have taken over the session; nothing was changed, and reads with consistency=local still work"
     /// The request needs a newer data format. Retry when the operator has finished the upgrade.
-    Upgrading 503 "upgrading" "The cluster still writes an older format: upgrade all nodes, then run `pspd cluster upgrade`; nothing was changed"
+    Upgrading 503 "upgrading" "The cluster still writes an older format: retry when its operator has completed the upgrade; nothing was changed"
     /// The session cannot be served now, and `details` says why. Wait for `Retry-After`, or try another node.
     Unavailable 503 "unavailable" "The session cannot be served now; nothing was changed"
     /// The node has too much to do. Wait for `Retry-After`, or try another node.

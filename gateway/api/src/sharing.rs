@@ -127,6 +127,10 @@ pub struct Site {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, format = DateTime)]
     pub reported: Option<String>,
+    /// When an agent last saw the site logged in, also with earlier credentials.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, format = DateTime)]
+    pub worked: Option<String>,
     /// Whether its stored state is the last one that an agent reported as `ok`.
     pub is_last_good: bool,
     /// The URL patterns of its refresh requests.
@@ -139,6 +143,72 @@ pub struct Site {
     /// The names of cookies that agents have seen stay the same.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steady: Vec<String>,
+    /// What agents have seen at its hosts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<SiteHost>,
+}
+
+/// What is known of a site's login at one host.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct SiteHost {
+    /// The host. It is missing for reports without a `url`, which are about the whole site.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub host: Option<String>,
+    /// The login's own check.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub check: Option<Check>,
+    /// The last report of `ok`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub worked: Option<Sighting>,
+    /// The report that has begun the last failure.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub failed: Option<Sighting>,
+    /// Whether that failure still counts.
+    pub failing: bool,
+}
+
+/// How a client tells whether a login works.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = SiteCheck)]
+pub struct Check {
+    /// A page that the login opens. Its user, query and fragment are dropped, and at most 512 bytes may remain.
+    pub url: String,
+    /// A selector of at most 512 bytes that this page has only while it is logged in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub until: Option<String>,
+}
+
+/// A stored report.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Sighting {
+    /// When it came.
+    #[schema(format = DateTime)]
+    pub time: String,
+    /// Whether the login worked.
+    pub status: ReportedStatus,
+    /// The page that the agent visited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub url: Option<String>,
+    /// What it saw there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub cause: Option<String>,
+    /// The name that the agent gave.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub agent: Option<String>,
+    /// The name of its API key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub key: Option<String>,
+    /// Whether no check has confirmed the status.
+    pub inferred: bool,
 }
 
 /// The settings of a site. Each list adds to the stored one, and an empty list clears it.
@@ -155,6 +225,8 @@ pub struct SiteInput {
     pub rotating: Option<Vec<String>>,
     /// The names of cookies that it does not rotate. Those in `rotating` are not added.
     pub steady: Option<Vec<String>>,
+    /// Replaces the login's own check at the host of its `url`.
+    pub check: Option<Check>,
 }
 
 /// What an agent has seen at a site.
@@ -167,6 +239,19 @@ pub struct ReportInput {
     pub status: ReportedStatus,
     /// The version or ETag of the session that the agent used.
     pub version: Option<String>,
+    /// The page that the agent visited. The report is then about its host, and not about the whole site.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// A word of at most 32 bytes for what the agent saw, such as `password_form`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
+    /// A name of at most 128 bytes, which other clients see.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub agent: Option<String>,
+    /// Whether the status is concluded from the site's behavior. Such a report marks no version as good, and is ignored
+    /// after a failed check or a saved logout.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub inferred: bool,
 }
 
 /// Whether a login worked.
@@ -177,6 +262,8 @@ pub enum ReportedStatus {
     Ok,
     /// The agent was logged out.
     NeedsLogin,
+    /// With `inferred`: the agent may have been logged out. Without it: the site's reports are withdrawn.
+    Unknown,
 }
 
 /// The note that the lock's holder is about to send a site's refresh token.

@@ -1,7 +1,8 @@
 //! Refusals that tell the caller what to do: limits, ended API keys, missing roles, and regions that are away.
 //!
-//! Each text says what was refused, when the refusal ends, and which role can change its cause with which request or
-//! command. Members of the body repeat these facts for programs; docs/reference/errors.md lists them.
+//! Each text says what was refused, when the refusal ends, and which role can change its cause with which request.
+//! No text has an operator's command, which a customer cannot run.
+//! Members of the body repeat these facts for programs; docs/reference/errors.md lists them.
 //!
 //! This file decides nothing, and sets no header.
 
@@ -90,8 +91,8 @@ impl ApiError {
     pub(crate) fn address_limit(limit: u32) -> Self {
         let setting = "gateway.requests_per_address";
         let text = format!(
-            "The limit of requests a second from this address ({limit}) is reached. Wait for Retry-After. The operator \
-             sets it with `{setting}` in the node's configuration"
+            "The limit of requests a second from this address ({limit}) is reached. Wait for Retry-After, or ask the \
+             operator of the service to raise it"
         );
         Self::new(Code::AddressLimit, text)
             .with_limit("requestsPerAddress", limit.into())
@@ -153,11 +154,9 @@ impl ApiError {
                 "The API key's member was removed from the tenant, which ended the key for good",
             ),
             KeyEnd::TenantSuspended => {
-                let text = format!(
-                    "The tenant is suspended, so all its API keys are refused. Its sessions are kept. The operator \
-                     ends the suspension with `{SET_TENANT} NAME --suspended false`"
-                );
-                ended("tenant_suspended", text).changed_by_operator(SET_TENANT)
+                let text = "The tenant is suspended, so all its API keys are refused. Its sessions are kept. Ask the \
+                            operator of the service to end the suspension";
+                ended("tenant_suspended", text.to_owned()).changed_by_operator(SET_TENANT)
             }
         }
     }
@@ -278,7 +277,7 @@ impl ApiError {
     /// Adds a limit that comes from the tenant's plan or from its own limits, and how the operator changes it.
     fn with_tenant_limit(self, name: &str, limit: u64) -> Self {
         let sentence = format!(
-            "The operator raises `{name}` with `{SET_TENANT} NAME` and `--plan` or `--limits`"
+            "For more, ask the operator of the service for another plan or a higher `{name}`"
         );
         self.with_sentence(&sentence)
             .with_limit(name, limit)

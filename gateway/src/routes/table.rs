@@ -244,7 +244,7 @@ pub const ROUTES: &[Route] = rows! {
         .console(Free).since(Format::SHARING)
         .coordination(Always).parameters(&[AS_OF]).answer(200, json::<Sites>, &[SHARING, NAME]);
     PATCH "/api/v2/sessions/{id}/sites" WRITE_SESSION Direct sharing!(sites::configure),
-        configureSite "Changes a site's refresh patterns, group, and rotating and steady cookies.".since(Format::SHARING).coordination(Always)
+        configureSite "Changes a site's refresh patterns, group, check, and rotating and steady cookies.".since(Format::SHARING).coordination(Always)
         .parameters(&[LOCK, TICKET]).body(json::<SiteInput>).answer(200, json::<Sites>, &[SHARING, NAME]);
     POST "/api/v2/sessions/{id}/health" WRITE_SESSION Direct sharing!(sites::report),
         reportHealth "Reports whether a site's login worked.".since(Format::SHARING).coordination(Always)

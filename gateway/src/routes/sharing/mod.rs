@@ -5,12 +5,14 @@
 //! | `locks` | takes, renews, releases and breaks a lock |
 //! | `turns` | what the grant of a turn has beside the lock |
 //! | `sites` | sites, reports and refreshes |
+//! | `hosts` | checks, and the evidence of reports |
 //! | `saves` | the parameters of a save by site |
 //! | `input` | tokens, sites, versions and bodies in requests |
 //!
 //! The session's leader decides each request, so the reads also travel as writes. A name is passed on to the store,
 //! because a free name can be locked.
 
+mod hosts;
 pub(super) mod input;
 pub(super) mod locks;
 pub(super) mod saves;

@@ -9,13 +9,13 @@ use api::sharing::{
 use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use document::sharing::{self, CookieSettings, HealthReason, RefreshState, SiteChange, SiteStatus};
+use document::sharing::{self, AddedSettings, HealthReason, RefreshState, SiteChange, SiteStatus};
 use interface::{ShareOp, WriteReply};
 use model::codec::Blob;
 use model::date::format_date;
 use model::tagged::Added;
 
-use super::{carry_out, input, locks, report_of};
+use super::{carry_out, hosts, input, locks, report_of};
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::respond::Answer;
@@ -41,12 +41,16 @@ pub(in crate::routes) async fn configure(mut call: Call) -> Result<Response, Api
         group,
         rotating,
         steady,
+        check,
     } = input::body(&mut call).await?;
-    let cookies = CookieSettings { rotating, steady };
-    if cookies != CookieSettings::default() && !super::has_turns(&call.app) {
-        // An older server also responds with 400, and a client must not wait for the upgrade.
-        let text = "`rotating` and `steady` need storage format 16: leave them out until the operator has completed the upgrade";
-        return Err(ApiError::new(Code::InvalidRequest, text));
+    let check = check.as_ref().map(hosts::check).transpose()?;
+    let added = AddedSettings {
+        rotating,
+        steady,
+        check,
+    };
+    if added != AddedSettings::default() && !super::has_turns(&call.app) {
+        return Err(hosts::too_new("`rotating`, `steady` and `check`"));
     }
     let group = group.map(|group| {
         input::sites(
@@ -60,7 +64,7 @@ pub(in crate::routes) async fn configure(mut call: Call) -> Result<Response, Api
         &call,
         site_in_body(&site)?,
         SiteChange::Configure {
-            cookies: Added(cookies),
+            added: Added(added),
             refresh,
             group,
         },
@@ -81,6 +85,7 @@ pub(in crate::routes) async fn report(mut call: Call) -> Result<Response, ApiErr
     }
     let change = SiteChange::Report {
         is_ok: body.status == ReportedStatus::Ok,
+        evidence: Added(hosts::evidence(&call, &body)?),
         version: tag.map(|tag| tag.version),
     };
     apply(&call, site, change).await
@@ -193,7 +198,9 @@ fn shown_site(status: SiteStatus) -> (String, Site) {
         HealthReason::End => "end",
         HealthReason::None => "none",
     };
+    let sightings = status.hosts.iter().filter_map(|host| host.worked.as_ref());
     let site = Site {
+        worked: sightings.map(|seen| seen.time).max().map(format_date),
         stored: status.is_stored,
         generation: status.generation,
         saved_generation: status.saved_generation,
@@ -207,6 +214,7 @@ fn shown_site(status: SiteStatus) -> (String, Site) {
         group: status.group,
         rotating: status.rotating,
         steady: status.steady,
+        hosts: status.hosts.into_iter().map(hosts::shown_host).collect(),
     };
     (status.site, site)
 }

@@ -51,7 +51,7 @@ async fn the_limits_of_sessions_and_bytes_name_their_value_and_the_operators_com
         "code": "session_limit", "limitName": "liveSessions", "limit": 10,
         "changedBy": "operator", "changeWith": "pspd tenant set",
     });
-    let parts = ["live sessions (10)", "Delete a session", "pspd tenant set"];
+    let parts = ["live sessions (10)", "Delete a session", "ask the operator"];
     check(&post_session(&setup, &owner).await, 402, &members, &parts);
 
     refuse_next(&setup, Refused::StorageLimit { bytes: 4096 });
@@ -172,7 +172,7 @@ async fn a_key_says_that_its_member_was_removed_or_its_tenant_is_suspended() {
 
     let refused = get(&setup, &owner, SESSIONS).await;
     let members = json!({"reason": "tenant_suspended", "changedBy": "operator"});
-    let parts = ["is suspended", "--suspended false"];
+    let parts = ["is suspended", "Ask the operator"];
     check(&refused, 401, &members, &parts);
     // The end of the suspension would not help this key.
     let refused = get(&setup, text(&anns["key"]), SESSIONS).await;

@@ -323,7 +323,8 @@ impl Http {
 
     fn request(&self, server: &str, call: &Call<'_>) -> RequestBuilder {
         let url = format!("{server}{}", call.path);
-        let mut request = self.client.request(call.method.clone(), url);
+        let request = self.client.request(call.method.clone(), url);
+        let mut request = request.header("user-agent", concat!("pspd/", env!("CARGO_PKG_VERSION")));
         let for_change = self
             .key_for_changes
             .as_ref()

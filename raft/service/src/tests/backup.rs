@@ -89,6 +89,7 @@ async fn an_incremental_export_has_a_report_from_the_millisecond_of_the_last_bac
     let report = ShareOp::Change {
         site: "a.test".to_owned(),
         change: SiteChange::Report {
+            evidence: model::tagged::Added(None),
             is_ok: false,
             version: None,
         },

@@ -6,12 +6,14 @@ use primitives::sharing::{MAX_ANSWER_BYTES, SharingRefusal};
 
 use super::answers::Answers;
 use super::entry::{Good, Report};
+use super::hosts::{Evidence, Sighting};
 use super::save::list;
 use super::table::SiteTable;
 use super::types::{Answer, Circumstances, SiteChange, StoredAnswer};
 
 impl SiteTable {
-    /// Changes a site, which need not be stored. Returns `false` for a report of an outdated version, which is ignored.
+    /// Changes a site, which need not be stored. Returns `false` for a report that is ignored: one of an outdated
+    /// version, or an inference about a login that is known to be broken.
     ///
     /// For the steps of a refresh, the caller has checked that the client holds `at.lock`, and passes the session's
     /// `answers`. Only [`SiteChange::StoreAnswer`] changes them.
@@ -38,18 +40,34 @@ impl SiteTable {
         table.note_lost_answers(&at);
         match change {
             SiteChange::Configure {
-                cookies,
+                added,
                 refresh,
                 group,
             } => {
-                table.configure_cookies(site, cookies);
+                table.configure_cookies(site, added);
+                if let Some((host, check)) = &added.check {
+                    table.host(site, host).check = Some(check.clone());
+                }
                 table.configure(site, refresh.as_deref(), group.as_deref())?;
             }
-            SiteChange::Report { is_ok, version } => {
-                if self.is_outdated(site, version.unwrap_or(at.version), &at)? {
+            SiteChange::Report {
+                is_ok,
+                evidence,
+                version,
+            } => {
+                let evidence = evidence.as_deref();
+                let is_outranked = evidence
+                    .zip(self.get(site))
+                    .is_some_and(|(evidence, entry)| {
+                        evidence.is_inferred && entry.details().is_known_broken(&evidence.host)
+                    });
+                if self.is_outdated(site, version.unwrap_or(at.version), &at)? || is_outranked {
                     return Ok(false);
                 }
-                table.note_report(site, *is_ok, &at)?;
+                match evidence {
+                    Some(doubt) if doubt.is_doubt => table.note_doubt(site, doubt, &at),
+                    _ => table.note_report(site, *is_ok, evidence, &at)?,
+                }
             }
             SiteChange::BeginRefresh { generation } => {
                 table.begin_refresh(site, *generation, &at)?;
@@ -74,10 +92,24 @@ impl SiteTable {
         Ok(true)
     }
 
+    /// An inferred doubt ends `ok`. Any other one withdraws the site's reports.
+    fn note_doubt(&mut self, site: &str, doubt: &Evidence, at: &Circumstances) {
+        if doubt.is_inferred {
+            let (time, evidence) = (at.now, doubt.clone());
+            self.note_sighting(site, false, Sighting { time, evidence });
+        } else {
+            let details = self.entry(site).details_mut();
+            details.report = None;
+            details.is_logged_out = false;
+            details.end_failures("");
+        }
+    }
+
     fn note_report(
         &mut self,
         site: &str,
         is_ok: bool,
+        evidence: Option<&Evidence>,
         at: &Circumstances,
     ) -> Result<(), SharingRefusal> {
         let known = self.get(site);
@@ -93,18 +125,25 @@ impl SiteTable {
             )));
         }
         let is_good = known.and_then(|entry| self.good_of(entry)) == Some(Good::Current);
+        if let Some(evidence) = evidence {
+            let (time, evidence) = (at.now, evidence.clone());
+            self.note_sighting(site, is_ok, Sighting { time, evidence });
+        }
         let entry = self.entry(site);
         let has_ended = entry.login.ends.is_some_and(|ends| ends <= at.now);
         let details = entry.details_mut();
-        details.report = Some(Report {
-            is_ok,
-            time: at.now,
-        });
         if is_ok {
             details.renews |= has_ended;
             details.is_logged_out = false;
+            details.end_failures(evidence.map_or("", |evidence| &evidence.host));
         }
-        if is_ok || is_good {
+        details.report = Some(Report {
+            is_ok: is_ok && !details.has_broken_host(),
+            time: at.now,
+        });
+        // An inference marks no new good state, so the verdict on an older one stays.
+        let is_checked = evidence.is_none_or(|evidence| !evidence.is_inferred);
+        if (is_ok && is_checked) || is_good {
             details.good_failed = (!is_ok).then_some(at.now);
         }
         Ok(())

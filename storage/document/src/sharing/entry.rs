@@ -10,6 +10,7 @@ use primitives::time::UnixMillis;
 
 use super::alerts::Alert;
 use super::history::{History, State};
+use super::hosts::Host;
 use super::types::Circumstances;
 use crate::site::SiteDigest;
 
@@ -91,12 +92,14 @@ pub(super) struct Details {
     pub(super) rotating: Vec<String>,
     /// The names of cookies that do not, oldest first. None is in `rotating`. Since format 16.
     pub(super) steady: Vec<String>,
+    /// Since format 16.
+    pub(super) hosts: Vec<Host>,
 }
 
 tagged_fields!(Details {} optional {
     1: patterns, 2: group, 3: report, 4: note, 5: answered, 6: spent, 7: renews, 8: answer_sizes, 9: good,
     10: spent_until, 11: alert, 12: good_failed, 13: left_in, 14: is_logged_out, 15: removed, 16: rotating,
-    17: steady
+    17: steady, 18: hosts
 });
 
 impl Details {
@@ -123,6 +126,7 @@ static NO_DETAILS: Details = Details {
     removed: None,
     rotating: Vec::new(),
     steady: Vec::new(),
+    hosts: Vec::new(),
 };
 
 #[derive(Clone, PartialEq, Eq)]
@@ -164,7 +168,7 @@ impl Entry {
         self.details.get_or_insert_default()
     }
 
-    /// Whether the site has other details than its marks.
+    /// Whether the site has other details than its marks and hosts.
     pub(super) fn has_settings(&self) -> bool {
         self.details.as_deref().is_some_and(|details| {
             *details
@@ -174,6 +178,7 @@ impl Entry {
                     good_failed: details.good_failed,
                     left_in: details.left_in,
                     removed: details.removed,
+                    hosts: details.hosts.clone(),
                     ..Details::default()
                 }
         })

@@ -66,6 +66,7 @@ impl SiteTable {
                 refresh: entry.details().patterns.clone(),
                 rotating: entry.details().rotating.clone(),
                 steady: entry.details().steady.clone(),
+                hosts: entry.details().hosts.clone(),
                 group: self
                     .group_of(entry)
                     .map(|other| other.site.clone())
@@ -128,6 +129,9 @@ impl SiteTable {
                 (Some(_), None) => bit(Health::Ok),
                 (None, None) => bit(Health::Unknown),
             };
+            if entry.details().has_failure() {
+                possible |= bit(Health::Unknown);
+            }
         }
         if self.entries.iter().any(Entry::is_rotating) {
             possible |= bit(Health::NeedsLogin);
@@ -203,6 +207,7 @@ impl SiteTable {
             _ if is_interrupted => (Health::NeedsLogin, HealthReason::Interrupted),
             (_, Some(end)) if end <= at.now => (Health::NeedsLogin, HealthReason::End),
             (_, Some(end)) if end <= at.now.plus(SOON) => (Health::EndsSoon, HealthReason::End),
+            _ if entry.details().has_failure() => (Health::Unknown, HealthReason::Reported),
             (Some(_), _) => (Health::Ok, HealthReason::Reported),
             (None, Some(_)) => (Health::Ok, HealthReason::End),
             (None, None) => (Health::Unknown, HealthReason::None),

@@ -403,6 +403,9 @@ impl Merge<'_> {
                 !logs_out && !is_logged_out && !self.is_rotation()
             }
         });
+        if !self.is_rotation() && details.report.is_none_or(|report| report.is_ok) {
+            details.end_failures("");
+        }
         details.is_logged_out = is_logged_out;
         if is_logged_out && details.report.is_none_or(|report| report.is_ok) {
             details.report = Some(Report {

@@ -7,6 +7,7 @@
 //! | `codec`, `varint` | the stored bytes of the table |
 //! | `save`, `difference`, `merge` | a write of the document; the comparison and the decision for one site or group |
 //! | `change`, `settings` | reports and the steps of a refresh; patterns, groups and cookie names |
+//! | `hosts` | the check of each host, and when the login last worked and failed there |
 //! | `answers` | the stored answers to refresh requests |
 //! | `marks` | the last good state of each site, and its last refresh |
 //! | `restoration`, `rollback` | the document of a rollback; its rules and its report |
@@ -22,6 +23,7 @@ mod difference;
 mod entry;
 mod health;
 mod history;
+mod hosts;
 mod marks;
 mod merge;
 mod restoration;
@@ -37,11 +39,12 @@ mod varint;
 
 pub use alerts::{CheckedAlerts, FiredAlert};
 pub use answers::Answers;
+pub use hosts::{Check, Evidence, Host, Sighting};
 pub use restoration::Restoration;
 pub use rollback::{RestoredSite, RollbackReport};
 pub use table::{MAX_ABSENT_SITES, MAX_SITES, SiteTable};
 pub use types::{
-    Answer, Circumstances, CookieSettings, Health, HealthReason, InvalidHealth, RefreshState,
+    AddedSettings, Answer, Circumstances, Health, HealthReason, InvalidHealth, RefreshState,
     SaveBySite, SaveError, SiteChange, SiteSave, SiteStatus, StoredAnswer,
 };
 pub use unusable::Unusable;

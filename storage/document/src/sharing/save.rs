@@ -272,6 +272,7 @@ impl SiteTable {
                 .filter_map(|entry| entry.details.as_mut())
             {
                 details.report = None;
+                details.end_failures("");
                 details.good = details.good.min(Some(Good::Older(merge.at.version)));
             }
         }

@@ -5,7 +5,7 @@ use primitives::sharing::{MAX_GROUP_SITES, MAX_PATTERN_BYTES, MAX_PATTERNS, Shar
 
 use super::entry::{Details, Entry};
 use super::table::{MAX_ABSENT_SITES, SiteTable};
-use super::types::CookieSettings;
+use super::types::AddedSettings;
 
 /// Largest size of the patterns of all sites, in bytes.
 const MAX_SESSION_PATTERN_BYTES: usize = 32 * 1024;
@@ -18,8 +18,8 @@ const MAX_SESSION_COOKIE_NAME_BYTES: usize = 32 * 1024;
 
 impl SiteTable {
     /// Changes a site's lists of cookies. Agents learn a name again when it is missing, so no limit refuses one.
-    pub(super) fn configure_cookies(&mut self, site: &str, settings: &CookieSettings) {
-        if *settings == CookieSettings::default() {
+    pub(super) fn configure_cookies(&mut self, site: &str, settings: &AddedSettings) {
+        if settings.rotating.is_none() && settings.steady.is_none() {
             return;
         }
         let others = self.entries.iter().filter(|entry| entry.site != site);

@@ -11,6 +11,7 @@ use primitives::tagged::Added;
 use primitives::tagged_fields;
 use primitives::time::UnixMillis;
 
+use super::hosts::{Check, Evidence, Host};
 use crate::change::PreparedDocument;
 use crate::error::DocumentError;
 
@@ -23,7 +24,7 @@ pub enum Health {
     EndsSoon,
     /// The site needs a new login.
     NeedsLogin,
-    /// The site has neither a report nor an end.
+    /// The site has neither a report nor an end, or an agent doubts that it works.
     #[default]
     Unknown,
 }
@@ -115,11 +116,13 @@ pub struct SiteStatus {
     pub rotating: Vec<String>,
     /// The names of cookies that agents have seen stay the same.
     pub steady: Vec<String>,
+    /// What agents have seen at its hosts.
+    pub hosts: Vec<Host>,
 }
 
 tagged_fields!(SiteStatus {
     1: site, 2: is_stored, 3: generation, 4: saved_generation, 5: refresh_state, 6: health, 7: reason
-} optional { 8: ends, 9: reported, 10: refresh, 11: group, 12: is_last_good, 13: rotating, 14: steady });
+} optional { 8: ends, 9: reported, 10: refresh, 11: group, 12: is_last_good, 13: rotating, 14: steady, 15: hosts });
 
 /// A site's answer to a refresh request. `Debug` shows only its status.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -202,24 +205,26 @@ impl SaveBySite {
     }
 }
 
-/// The names of cookies in a [`SiteChange::Configure`].
+/// What format 16 adds to a [`SiteChange::Configure`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CookieSettings {
+pub struct AddedSettings {
     /// Cookies that the site rotates.
     pub rotating: Option<Vec<String>>,
     /// Cookies that it does not.
     pub steady: Option<Vec<String>>,
+    /// A host, and the check that replaces its stored one.
+    pub check: Option<(String, Check)>,
 }
 
-tagged_fields!(CookieSettings {} optional { 1: rotating, 2: steady });
+tagged_fields!(AddedSettings {} optional { 1: rotating, 2: steady, 3: check });
 
 /// A change of one site that makes no version.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum SiteChange {
     /// Each list adds to the stored one, and an empty list clears it.
     Configure {
-        /// Names of cookies. Since format 16.
-        cookies: Added<CookieSettings>,
+        /// Names of cookies, and a check.
+        added: Added<AddedSettings>,
         /// Patterns of refresh requests.
         refresh: Option<Vec<String>>,
         /// Other sites of the same login.
@@ -229,6 +234,8 @@ pub enum SiteChange {
     Report {
         /// Whether it was logged in.
         is_ok: bool,
+        /// Where and how it saw that. Since format 16.
+        evidence: Added<Option<Box<Evidence>>>,
         /// The version that it used.
         version: Option<Version>,
     },

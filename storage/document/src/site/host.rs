@@ -20,6 +20,17 @@ pub fn site_of(address: &str) -> Option<String> {
     host_of(address).map(|host| site_of_host(&host).to_owned())
 }
 
+/// The host of a web page's URL, and that URL without user, path parameters, query and fragment, which may be secret.
+#[must_use]
+pub fn page_of(address: &str) -> Option<(String, String)> {
+    let url = Url::parse(address.split(['?', '#']).next()?).ok()?;
+    let host = url
+        .host_str()
+        .filter(|_| matches!(url.scheme(), "http" | "https"))?;
+    let path = url.path().split(';').next()?;
+    Some((host.to_owned(), url.origin().ascii_serialization() + path))
+}
+
 /// The site of a result of [`host_of`].
 pub(super) fn site_of_host(host: &str) -> &str {
     if host.starts_with('[') || host.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'.')) {

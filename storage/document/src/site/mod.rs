@@ -47,7 +47,7 @@ pub(crate) use attributes::sites_with_other_attributes;
 pub use changes::{Changes, Difference, EntryChange, changes};
 pub(crate) use cookies::{CookieFields, CookieTallies};
 pub use entries::EntryKind;
-pub use host::site_of;
+pub use host::{page_of, site_of};
 pub use splice::splice;
 pub(crate) use splice::{Siteless, splice_with};
 pub(crate) use storage::read_origins;

@@ -56,6 +56,8 @@ pub(crate) enum LoginStatus {
     /// It is logged out.
     #[value(alias = "needs_login")]
     NeedsLogin,
+    /// Withdraws the site's reports.
+    Unknown,
 }
 
 /// A valid version needs no escapes in a path.

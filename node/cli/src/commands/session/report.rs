@@ -22,8 +22,13 @@ pub(super) async fn report(
         status: match options.status {
             LoginStatus::Ok => ReportedStatus::Ok,
             LoginStatus::NeedsLogin => ReportedStatus::NeedsLogin,
+            LoginStatus::Unknown => ReportedStatus::Unknown,
         },
         version: options.for_version,
+        url: None,
+        cause: None,
+        agent: None,
+        inferred: false,
     };
     let answer = send(cluster, Method::POST, &path, &input).await?;
     let reported: Sites = typed(&answer)?;
@@ -31,7 +36,7 @@ pub(super) async fn report(
     let is_stored = reported.sites.get(&name).is_some_and(|site| site.stored);
     if reported.ignored {
         console::note("warning: the login has changed since that version, so its health stays");
-    } else if !is_stored && !reported.encrypted {
+    } else if !is_stored && !reported.encrypted && input.status != ReportedStatus::Unknown {
         console::note(&printable(&format!(
             "warning: nothing is saved for {name}; `pspd session status` lists the sites"
         )));

@@ -31,9 +31,16 @@ pub(super) async fn status(
 /// The reason for a site's health, in words.
 fn why(site: &Site) -> String {
     match (site.reason.as_str(), &site.reported) {
+        ("reported", _) if site.health == "unknown" => "an agent may have been logged out",
+        ("reported", Some(time)) if site.health == "ok" => {
+            return format!("an agent saw it work at {time}");
+        }
         ("reported", Some(time)) => return format!("an agent reported or saved that at {time}"),
         ("interrupted", _) => "a refresh was interrupted, so the token may be spent",
         ("end", _) if site.health == "needs_login" => "its cookies and tokens have expired",
+        ("end", _) if site.health == "ok" => {
+            "it has not expired yet, but no agent has seen it work"
+        }
         ("end", _) => "by the end of its cookies and tokens",
         ("none", _) if !site.stored => "nothing is saved for it",
         ("none", _) => "it has no report and no known end",

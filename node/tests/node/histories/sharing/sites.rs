@@ -240,3 +240,35 @@ async fn a_login_at_another_host_of_a_site_names_the_host_that_it_replaces() {
     let warnings = saved.body["warnings"].to_string();
     assert!(warnings.contains("removed: `www.shop.test`;"), "{saved:?}");
 }
+
+#[tokio::test]
+async fn checks_and_evidence_lose_their_secrets_and_an_inference_marks_nothing_as_good() {
+    let (owner, _) = Agent::start().await;
+    let url = "https://ada:secret@App.shop.test/home;jsessionid=secret?code=secret#secret";
+    let check = json!({"site": "shop.test", "check": {"url": url, "until": "#out"}});
+    owner
+        .send("PATCH @shop/sites", check)
+        .await
+        .with_status(200);
+    let report =
+        json!({"site": "shop.test", "status": "ok", "url": url, "agent": "ci:7", "inferred": true});
+    let reply = owner
+        .send("POST @shop/health", report)
+        .await
+        .with_status(200);
+    let (shop, host) = (reply.shop(), &reply.shop()["hosts"][0]);
+    assert_eq!(
+        host["check"],
+        json!({"url": "https://app.shop.test/home", "until": "#out"})
+    );
+    assert_eq!(host["worked"]["agent"], "ci:7");
+    assert_eq!(shop["worked"], shop["reported"]);
+    assert_eq!(shop["isLastGood"], false);
+    assert!(!shop.to_string().contains("secret"), "{shop}");
+
+    let local = json!({"site": "shop.test", "check": {"url": "file:///home"}});
+    owner
+        .send("PATCH @shop/sites", local)
+        .await
+        .assert_error(400, "invalid_request");
+}

@@ -84,12 +84,20 @@ impl ShareRound<'_> {
             change:
                 SiteChange::Report {
                     is_ok: true,
+                    evidence,
                     version,
                 },
         } = self.op
         else {
             return Ok(false);
         };
+        // Only a check shows that the right user is logged in.
+        if evidence
+            .as_ref()
+            .is_some_and(|evidence| evidence.is_inferred)
+        {
+            return Ok(false);
+        }
         let version = version.unwrap_or(live.version);
         let versions = shard::stored_versions(self.view, self.job.session_key(), live, self.now)?;
         // The table may know this content only by a later one of its versions.

@@ -49,6 +49,7 @@ impl Shop {
 
     async fn report_logout(&self) {
         self.change_site(SiteChange::Report {
+            evidence: model::tagged::Added(None),
             is_ok: false,
             version: None,
         })

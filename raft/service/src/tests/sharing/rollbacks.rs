@@ -39,6 +39,7 @@ impl Shop {
 
     async fn report_ok(&self, revision: u64) -> SharingReport {
         let change = SiteChange::Report {
+            evidence: model::tagged::Added(None),
             is_ok: true,
             version: Some(version(revision)),
         };

@@ -107,6 +107,7 @@ async fn a_wait_for_health_ends_with_a_report_a_new_login_or_its_time() {
         })
     };
     let report = shop.change(SiteChange::Report {
+        evidence: model::tagged::Added(None),
         is_ok: false,
         version: None,
     });

@@ -3,6 +3,7 @@
 mod alerts;
 mod bounds;
 mod health;
+mod hosts;
 mod merges;
 mod random;
 mod refresh_tokens;
@@ -215,7 +216,7 @@ impl Session {
         self.change(
             site,
             &SiteChange::Configure {
-                cookies: Added::default(),
+                added: Added::default(),
                 refresh: None,
                 group: Some(names(others)),
             },
@@ -226,7 +227,7 @@ impl Session {
         self.change(
             site,
             &SiteChange::Configure {
-                cookies: Added::default(),
+                added: Added::default(),
                 refresh: Some(names(patterns)),
                 group: None,
             },
@@ -238,6 +239,7 @@ impl Session {
             site,
             &SiteChange::Report {
                 is_ok,
+                evidence: Added::default(),
                 version: base(revision).base,
             },
         )

@@ -11,7 +11,11 @@ impl Session {
     ) -> SiteStatus {
         let (rotating, steady) = (rotating.map(names), steady.map(names));
         let change = SiteChange::Configure {
-            cookies: Added(CookieSettings { rotating, steady }),
+            added: Added(AddedSettings {
+                rotating,
+                steady,
+                check: None,
+            }),
             refresh: None,
             group: None,
         };

@@ -188,6 +188,7 @@ async fn a_large_good_version_is_sent_ahead_and_can_be_restored_in_the_new_regio
     let report = ShareOp::Change {
         site: "a.test".to_owned(),
         change: SiteChange::Report {
+            evidence: model::tagged::Added(None),
             is_ok: true,
             version: None,
         },

@@ -59,6 +59,7 @@ impl Login {
 
     async fn report_ok(&self, version: Version) {
         let change = SiteChange::Report {
+            evidence: model::tagged::Added(None),
             is_ok: true,
             version: Some(version),
         };
