@@ -48,6 +48,7 @@ apps: ## Share a login among agents on twelve real applications, with both packa
 	@.ci/setup $(if $(PSPD),,build) browser packages
 	$(BUILD_TESTED)
 	@PSPD=$(TESTED) .ci/apps
+	@PSPD=$(TESTED) .ci/apps health
 
 billing: ## Play a year of use, spending caps and an upgrade, and compare each invoice with the documentation (PSPD=path skips the build; SEED repeats a run; ONLY="year caps" chooses)
 	@.ci/setup build test

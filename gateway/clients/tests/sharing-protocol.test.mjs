@@ -164,7 +164,7 @@ test('the errors after a deletion name the way back', async () => {
   const { name, use, http } = await loggedIn();
   const { id } = await (await http('/sites')).json();
   await psp.delete(name);
-  await assert.rejects(use(assert.fail, { check: scripted }), /no login is stored.*`undelete`.*`last-good`.*`login`/);
+  await assert.rejects(use(assert.fail, { check: scripted }), /no login is stored.*`login`.*`undelete`.*`last-good`/);
   await psp.save(name, storage({ refresh: FIRST }));
   await assert.rejects(psp.undelete(name), { code: 'name_taken', message: /run these commands in order\.$/ });
   await assert.rejects(psp.undelete(id), new RegExp(`takes a name.*pspd session undelete ${id}`));
@@ -178,7 +178,7 @@ test("a misspelt name is an error with similar ones, and a visitor's cookie gets
   const similar = new RegExp(`Similar names: ${name}s`);
   await assert.rejects(use(assert.fail, { check: scripted }), similar);
   const cookies = [{ name: 'visitor', value: randomUUID(), domain: SITE, path: '/', expires: -1 }];
-  await assert.rejects(use(() => undefined), { name: 'NotLoggedInError', message: /`create`.*Similar names/ });
+  await assert.rejects(use(() => undefined), { name: 'NotLoggedInError', message: /stored. Similar names.*`create`/ });
   await assert.rejects(use(assert.fail, { create: true, check: scripted }), { code: 'invalid_argument' });
   await use((page) => (page.state = { cookies, origins: [] }), { by, create: true });
   assert.deepEqual(warnings, []);

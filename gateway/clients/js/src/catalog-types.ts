@@ -45,6 +45,8 @@ export interface SiteHealth {
   ends?: string;
   /** The time of the last report. */
   reported?: string;
+  /** When an agent last saw the site logged in. */
+  worked?: string;
   /** Whether the login has cookies or storage of this site. */
   stored: boolean;
 }

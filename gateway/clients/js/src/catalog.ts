@@ -50,8 +50,8 @@ export async function status(transport: Transport, name: string): Promise<Status
   const answer = await transport.send({ method: 'GET', name, route: '/sites' });
   const { id, version, sites = {}, lock } = members(answer.text) as Partial<Status>;
   if (id === undefined || version === undefined) throw unexpected(answer.node, answer.status);
-  const shown = Object.entries(sites).map(([site, { health, reason, ends, reported, stored }]): [string, SiteHealth] =>
-    [site, { health, reason, ends, reported, stored }]);
+  const shown = Object.entries(sites).map(([site, { health, reason, ends, reported, worked, stored }]) =>
+    [site, { health, reason, ends, reported, stored, ...(worked && { worked }) }] as [string, SiteHealth]);
   return { id, version, sites: Object.fromEntries(shown), lock };
 }
 

@@ -58,8 +58,8 @@ export function hasCode(error: unknown, ...codes: string[]): boolean {
 }
 
 const ADVICE: Record<string, string> = {
-  session_not_found: 'If it was deleted, `undelete` it before a save takes its name. Otherwise log in and save it ' +
-    'first. Names are case-sensitive, and a restricted key sees only its sessions.',
+  session_not_found: 'Check the name, which is case-sensitive, or log in and save it first. A restricted key sees ' +
+    'only its sessions. If it was deleted, `undelete` it before a save takes its name.',
   session_expired: 'Renew it with `update` and a later `expires`, or log in and save it again.',
   version_mismatch: 'Read the session again and save with its etag, or save without a condition.',
   locked: 'Write inside `lock`, which waits for the holder, or raise its `waitSeconds`.',
@@ -146,7 +146,7 @@ export function refusal(
   }
   if (request.path && [404, 405, 501].includes(status) && !response.headers.has('psp-sharing')) {
     const message = `${subject}this server cannot lock or save by site, so nothing was written. ` +
-      `Upgrade the cluster. ${ADVICE.route_not_found}`;
+      `${ADVICE.route_not_found} Upgrade the cluster, or ask its operator to.`;
     return new PSPError(message, { code: 'sharing_unsupported', status });
   }
   let kind = PSPError;

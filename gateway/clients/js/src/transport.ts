@@ -5,12 +5,14 @@
 import { createHash } from 'node:crypto';
 import { type Attempt, Attempts, type Cluster } from './attempts.js';
 import { LoginCache } from './cache.js';
+import { debug } from './debug.js';
 import { Endpoints } from './endpoints.js';
 import { type PSPError, invalid, refusal, unexpected } from './errors.js';
 import { Leaders } from './leaders.js';
 import { reach, unreachable } from './network.js';
 import { proxyFor } from './proxies.js';
 import type { Options } from './types.js';
+import { USER_AGENT } from './version.js';
 
 /** The server may take 65 s for a write. */
 const TIMEOUT_MS = 70_000;
@@ -194,7 +196,15 @@ export class Transport implements Cluster {
     if (request.ifNoneMatch) headers['If-None-Match'] = request.ifNoneMatch;
     if (this.#endpoints.wantsList) headers['PSP-Discover'] = '1';
     headers.Authorization = `Bearer ${this.#key}`;
-    const response = await reach(url, { method: request.method, headers, body: request.body, signal });
+    headers['User-Agent'] = USER_AGENT;
+    const [{ method, body }, start] = [request, performance.now()];
+    const log = (result: string) =>
+      debug?.(`${method} ${url.origin}${url.pathname} -> ${result} in ${Math.round(performance.now() - start)} ms`);
+    const response = await reach(url, { method, headers, body, signal }).catch((failure: unknown) => {
+      log('no response');
+      throw failure;
+    });
+    log(`${response.status} (request ${response.headers.get('x-request-id') ?? 'without id'})`);
     this.#endpoints.learn(response.headers.get('PSP-Endpoints'));
     if (response.ok || (response.status === 304 && request.ifNoneMatch)) return response;
     this.cache.noteRefusal(request.name, response.status);

@@ -1,22 +1,23 @@
 #!/usr/bin/env node
 // The program `psp-edge`. A command loads its heavy modules only when it runs.
 
-import { createRequire } from 'node:module';
 import { Command, CommanderError } from 'commander';
+import { VERSION } from '../version.js';
 import { register as registerBrowsers } from './commands.js';
 import { exitCodeOf } from './exit-codes.js';
 import { register as registerFiles } from './files/index.js';
+import { register as registerHealth } from './health.js';
 import { register as registerMcp } from './mcp/index.js';
 import { say } from './terminal.js';
 import { register as registerVersions } from './versions.js';
 
-const { version } = createRequire(__filename)('../../package.json') as { version: string };
 const program = new Command('psp-edge')
   .description('Log in once by hand, and give the login to any agent. Set PSP_ENDPOINT and PSP_API_KEY first.')
-  .version(version)
+  .version(VERSION)
   .exitOverride();
 
 registerBrowsers(program);
+registerHealth(program);
 registerFiles(program);
 registerVersions(program);
 registerMcp(program);

@@ -1,7 +1,9 @@
 // One `use` from its start to its end: it gets a login that works, follows it during the work, and saves.
 
+import { debug } from '../debug.js';
 import { NotLoggedInError, PSPError, invalid } from '../errors.js';
 import { identityOf } from '../identity.js';
+import { ignore } from '../tabs.js';
 import type { Adapter, Engine, Handle } from './adapter.js';
 import type { Snapshot } from './api.js';
 import { carryOut } from './calls.js';
@@ -10,11 +12,14 @@ import { Network, type Tap } from './chromium/network.js';
 import { hasRefreshToken, seemsLoggedOut } from './credentials.js';
 import { Driver } from './driver.js';
 import { type Exchange, Follower } from './follower.js';
+import { Health } from './health.js';
+import { warnOfDropped } from './isolation.js';
 import type { Lock } from './lock.js';
 import { Logins, type Parts } from './logins.js';
 import { Queue } from './queue.js';
 import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
 import { Repairs } from './repairs.js';
+import { Reports } from './reports.js';
 import { type Trust, changedSites, saveChanges } from './saves.js';
 import { Updates } from './updates.js';
 
@@ -30,6 +35,7 @@ interface Failed {
 export class Agent {
   /** The callbacks of `refresh` that run inside the work. They have the lock, and send the token themselves. */
   renewals = 0;
+  readonly health: Health;
   readonly #parts: Parts;
   readonly #logins: Logins;
   readonly #repairs: Repairs;
@@ -38,6 +44,8 @@ export class Agent {
   readonly #follower: Follower;
   readonly #watch = new AbortController();
   #tap?: Tap;
+  /** Whether the work begins without a login, to make one. */
+  #creates = false;
   /** The stored identity that the context was made with, as JSON. */
   #openedAs?: string;
   /** Why a request could not be served. Nothing is saved after that. */
@@ -47,10 +55,13 @@ export class Agent {
     adapter.engine = this.#engine;
     const driver = new Driver(adapter, settings);
     const updates = new Updates(api);
-    this.#parts = { api, lock, driver, settings, updates, copy: updates.copy, turnLock: lock.forTurns() };
+    const reports = new Reports(api, updates.copy, lock.holder);
+    this.#parts = { api, lock, driver, settings, updates, reports, copy: updates.copy, turnLock: lock.forTurns() };
     this.#logins = new Logins(this.#parts);
     this.#repairs = new Repairs(this.#parts, this.#logins, this.#queue);
     this.#follower = new Follower(this.#parts, { queue: this.#queue, logins: this.#logins, repairs: this.#repairs });
+    this.health = new Health(this.#parts, this.#follower);
+    updates.cookies.named = settings.rotating;
     updates.onChange = async () => this.#tap?.widen(updates.cookies.busyDomains);
   }
 
@@ -93,7 +104,9 @@ export class Agent {
   /** Saves in the middle of long work. A site that may have logged out is left to the last save. */
   async checkpoint(): Promise<void> {
     await this.#follower.flush();
+    const findings = await this.#judge();
     await this.#queue.run(() => this.#save('cautious'));
+    await this.health.tell(findings.filter(({ verdict }) => verdict?.status !== 'unknown'));
   }
 
   /** Restores the sites whose login another writer has replaced, and returns them. New ones may join `sites`. */
@@ -142,7 +155,11 @@ export class Agent {
     return {
       begun: (request) => this.#parts.driver.begun(request),
       ended: (what) => this.#parts.driver.traffic.ended(what),
-      settled: () => this.#follower.settled(),
+      settled: async () => {
+        // The work is about to close a tab.
+        if (this.#repairs.isWorking && !this.#parts.settings.hasCheck) await this.health.look();
+        await this.#follower.settled();
+      },
       cancelled: (url, body) => this.#tap?.cancelled(url, body),
       changeCookies: async (change) => {
         if (this.#parts.driver.isWriting) return change();
@@ -168,7 +185,7 @@ export class Agent {
       const attempt = async () => {
         const failed = await this.#try();
         if (failed && this.#parts.copy.doubtful.size > 0 && failed.reason.startsWith(REASONS.check)) {
-          // The site has failed a refresh, which says nothing about the login.
+          // The site has failed a request, which says nothing about the login.
           if (tries === 1) return 'again';
           const message = `Session "${api.name}" cannot be checked: ${REASONS.turnedAway}. Try again later.`;
           if (!settings.hasLogin) throw new PSPError(message, { code: 'site_failed' });
@@ -191,20 +208,30 @@ export class Agent {
         'that browser could send a spent token. Use Chromium, or pass `exclusive`.');
     }
     const reason = this.#logins.problemOf(snapshot);
+    debug?.(`"${api.name}": loaded version ${snapshot.version}${reason ? `, but ${reason}` : ''}`);
+    this.#creates = reason !== undefined;
     if (reason !== undefined && !(reason === REASONS.missing && settings.mayStartEmpty)) return { snapshot, reason };
     api.id = snapshot.sites.body.id;
     this.#warnAbout(snapshot, reason === undefined);
     await this.#queue.run(() => this.#fill());
     await this.#configure();
-    const refusal = await this.#check();
+    const refusal = await (settings.hasCheck ? this.#check() : this.#probeBeforeTest());
     if (refusal === undefined) return void (await this.#logins.reportGood());
     api.id = undefined;
     return { snapshot, reason: refusal };
   }
 
+  /** A test that logs out at the site saves nothing. So the next one must find out by itself that `login` has to run. */
+  async #probeBeforeTest(): Promise<string | undefined> {
+    const [{ settings }, { ownCheck, count }] = [this.#parts, this.#logins];
+    if (!settings.isIsolated || !settings.hasLogin || !ownCheck || count > 0) return undefined;
+    const finding = await this.#unlessFailed(() => this.health.probe(ownCheck));
+    return finding?.verdict?.status === 'needs_login' ? REASONS.probe : undefined;
+  }
+
   #warnAbout({ state, sites, warnings }: Snapshot, isStored: boolean): void {
     const [{ api, copy, settings }, { browserType }] = [this.#parts, this.adapter];
-    if (isStored && settings.isUnverified && seemsLoggedOut(state)) {
+    if (isStored && settings.isUnverified && !settings.isVisit && seemsLoggedOut(state)) {
       api.warn(`No stored cookie looks like a credential, so the work may begin logged out. ${ADVICE.verify}`);
     }
     for (const host of sites.body.id ? (settings.sites ?? []) : []) {
@@ -215,7 +242,8 @@ export class Agent {
     if (rotates && browserType !== 'chromium' && !settings.isExclusive) {
       api.warn(`Rotations are not shared in ${browserType}. Use Chromium, or \`exclusive\` in every agent.`);
     }
-    for (const warning of warnings) api.warn(warning);
+    const failures = isStored && !settings.hasCheck && !settings.isVisit ? this.#logins.failures : [];
+    for (const warning of [...failures, ...warnings]) api.warn(warning);
   }
 
   /** Gives the context the stored login, and begins to follow it. */
@@ -242,15 +270,16 @@ export class Agent {
   /** Logs in or reports, unless another agent has stored a login meanwhile. */
   async #recover(failed: Failed, isLast: boolean): Promise<Failed | 'again'> {
     const { api, lock, copy, settings } = this.#parts;
+    const cause = failed.reason.startsWith(REASONS.check) || failed.reason === REASONS.probe ? 'check' : undefined;
     const confirm = async () => {
       const snapshot = await this.#logins.load();
-      const isUnchanged = failed.reason.startsWith(REASONS.check) && !copy.isOutdated(this.#logins.home);
+      const isUnchanged = cause !== undefined && !copy.isOutdated(this.#logins.home);
       const reason = this.#logins.problemOf(snapshot) ?? (isUnchanged || isLast ? failed.reason : undefined);
       return reason === undefined ? undefined : { snapshot, reason };
     };
     if (!settings.hasLogin) {
       const confirmed = await confirm();
-      if (confirmed) await this.#logins.report('needs_login', confirmed.snapshot.version);
+      if (confirmed) await this.#logins.reportBroken(cause, confirmed.snapshot.version);
       return confirmed ?? 'again';
     }
     await lock.hold(async (held) => {
@@ -259,7 +288,7 @@ export class Agent {
       const { snapshot, reason } = confirmed;
       // A second login would only fail in the same way.
       if (this.#logins.count > 0) {
-        await this.#logins.report('needs_login', snapshot.version);
+        await this.#logins.reportBroken('login_failed', snapshot.version);
         throw notLoggedIn(api.name, this.#logins.home, `${REASONS.notRestored}: ${reason}`, ADVICE.mendSites);
       }
       await this.#logins.logIn(held, snapshot);
@@ -283,7 +312,9 @@ export class Agent {
 
   async #check(): Promise<string | undefined> {
     try {
-      return await this.#unlessFailed(() => this.#logins.check());
+      const refusal = await this.#unlessFailed(() => this.#logins.check());
+      if (refusal !== undefined) this.health.excuse();
+      return refusal;
     } catch (error) {
       // Outside Chromium, an exclusive agent may have the only cookie that still works.
       await (this.isExclusive ? this.checkpoint() : undefined)?.catch((failure: Error) => {
@@ -306,18 +337,47 @@ export class Agent {
   }
 
   async #work<T>(work: () => T | Promise<T>): Promise<T> {
+    const { copy, settings } = this.#parts;
+    // Outside Chromium, only a save of everything keeps an exclusive agent's rotations.
+    if (settings.isIsolated && !this.#creates && (this.#tap ?? !settings.isExclusive)) {
+      await this.#follower.flush();
+      copy.isIsolated = true;
+    }
+    this.health.begin();
     this.#repairs.isWorking = true;
     let result: T;
     try {
       result = await this.#unlessFailed(work);
     } catch (error) {
-      await (this.isExclusive && !this.#failure ? this.#finish() : undefined)?.catch((failure: Error) => {
+      if (this.#failure) throw error;
+      await (this.isExclusive || copy.isIsolated ? this.#finish() : this.#diagnose().catch(ignore)).catch((failure: Error) => {
         this.#parts.api.warn(`The login was not saved after the work had failed: ${failure.message}`);
       });
       throw error;
     }
     await this.#finish();
     return result;
+  }
+
+  /** Without a `check`, the site's behavior shows the health. */
+  async #judge(beforeProbe?: (site: string) => unknown) {
+    const { api, copy, settings } = this.#parts;
+    if (settings.hasCheck || this.#creates || this.#failure) return [];
+    const mayProbe = !copy.isIsolated && !api.signal?.aborted;
+    // The browser may be gone, which the save reports better.
+    return this.health.judge(mayProbe ? beforeProbe : undefined).catch(() => []);
+  }
+
+  /** Failed work may have been logged out. Its state is not saved, so a probe can try the stored one. */
+  async #diagnose(): Promise<void> {
+    this.#repairs.end();
+    await this.#follower.flush();
+    const findings = await this.#judge(async (site) => {
+      await this.#parts.driver.unload();
+      await this.#queue.run(() => this.#repairs.restore([site]));
+    });
+    await this.#follower.seal();
+    await this.health.tell(findings);
   }
 
   /** Saves after the work. A login that ends then does not undo the work. */
@@ -335,6 +395,12 @@ export class Agent {
     const { api, copy, driver, settings, updates } = this.#parts;
     const logins = this.#logins;
     await this.#follower.flush();
+    const findings = await this.#judge(ignore);
+    if (copy.isIsolated) {
+      await this.#follower.seal();
+      await this.health.tell(findings);
+      return warnOfDropped(this.#parts);
+    }
     // Outside Chromium, a page that goes on running could rotate an exclusive agent's cookie after the save.
     if (settings.isExclusive) await driver.unload();
     const hasChanges = () => updates.alone(async () =>
@@ -346,15 +412,15 @@ export class Agent {
     if (this.#failure) return;
     if (refusal !== undefined) {
       const { version } = await logins.load();
-      if (copy.doubtful.size === 0 && !copy.isOutdated(logins.home)) await logins.report('needs_login', version);
+      if (copy.doubtful.size === 0 && !copy.isOutdated(logins.home)) await logins.reportBroken('check', version);
       throw notLoggedIn(api.name, logins.home, refusal, hasNewCookie ? ADVICE.undo : ADVICE.stays);
     }
     if (isChecked || !settings.hasCheck) await this.#queue.run(() => this.#save(isChecked ? 'checked' : 'unchecked'));
     if (isChecked) await logins.reportGood();
-    await this.#follower.rotations.tellSteady();
+    await Promise.all([this.health.tell(findings), this.#follower.rotations.tellSteady()]);
   }
 
   async #save(trust: Trust): Promise<void> {
-    if (!this.#failure) await saveChanges(this.#parts, this.#logins, trust);
+    if (!this.#failure && !this.#parts.copy.isIsolated) await saveChanges(this.#parts, this.#logins, trust);
   }
 }

@@ -1,13 +1,17 @@
 // The routes of docs/reference/sharing-api.md for a session. Each write is safe to retry.
 
 import { randomUUID } from 'node:crypto';
+import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { debug } from '../debug.js';
 import { PSPError, SessionNotFoundError, hasCode, invalid, members, unexpected } from '../errors.js';
 import { lostOnRestore } from '../losses.js';
 import type { Answer, Request, Transport } from '../transport.js';
 import type { StorageState } from '../types.js';
 import { WHOLE, withoutIgnored } from '../whole.js';
+import type { Check, SiteHost } from './explain.js';
 import type { SiteAnswer, StoredAnswer } from './protocol/answers.js';
+import { redacted } from './reasons.js';
 import { EMPTY_STATE } from './states.js';
 import type { Health, Report } from './types.js';
 
@@ -15,6 +19,7 @@ import type { Health, Report } from './types.js';
 const PATIENCE_MS = 60_000;
 const PAUSE_MS = 500;
 const MAX_LOADS = 3;
+const MAX_URL_CHARACTERS = 512;
 /** The server counts a call with this header as coordination, not as one of the tenant's daily calls. */
 export const ROTATION = { Prefer: 'rotation' };
 const PASSING = new Set([429, 500, 502, 503, 504]);
@@ -36,11 +41,14 @@ export interface SiteStatus {
   /** The names of the cookies that were seen to rotate on ordinary requests, and of those that were seen to stay. */
   rotating: string[];
   steady: string[];
+  ends?: string;
+  reported?: string;
+  hosts: SiteHost[];
 }
 
 const UNKNOWN_SITE: SiteStatus = {
   stored: false, generation: 0, savedGeneration: 0, refreshState: 'idle', health: 'unknown', reason: 'none',
-  refresh: [], group: [], rotating: [], steady: [],
+  refresh: [], group: [], rotating: [], steady: [], hosts: [],
 };
 
 interface SitesBody {
@@ -49,6 +57,7 @@ interface SitesBody {
   site?: string;
   encrypted?: boolean;
   ignored?: boolean;
+  lock?: { holder: string };
   sites?: Record<string, Partial<SiteStatus>>;
   answers?: StoredAnswer[];
 }
@@ -97,6 +106,7 @@ export interface SiteSave {
   keepsOnConflict?: boolean;
   /** The state comes from `login`, so it ends an interruption even with the stored credentials. */
   isNewLogin?: boolean;
+  isLogout?: boolean;
   /** It changes only credentials. */
   isRotation?: boolean;
   /** Releases the lock, so a repetition gets `lock_lost`. It takes no idempotency key: a tenant has too few. */
@@ -130,6 +140,20 @@ export interface Granted {
   state?: StorageState;
   /** Why an earlier holder's login has failed, and when at the latest, as a time of `performance`. */
   failure?: { message: string; at: number };
+}
+
+/** What the engine adds to a report. */
+export interface Evidence {
+  cause?: string;
+  agent?: string;
+  inferred?: boolean;
+}
+
+/** The name by which other agents and people know this one, unless the user gives another. */
+export const processName = () => `${hostname().slice(0, 100)}:${process.pid}`;
+
+function lacksField(error: unknown): boolean {
+  return hasCode(error, 'invalid_request') && /unknown field|storage format/.test(String(error));
 }
 
 /** What the sessions of one client have in common. */
@@ -210,7 +234,10 @@ export class SessionApi {
     const headers = { Prefer: ['return=minimal', ...wishes.filter(Boolean)].join(', ') };
     const answer = await this.#send({ method: 'PUT', query, headers, token, json: state, isRepeatable: save.releases });
     const { kept = [], warnings = [] } = members(answer.text) as { kept?: string[]; warnings?: string[] };
-    for (const warning of warnings) this.warn(warning);
+    // The engine has its own words for a logout.
+    for (const warning of warnings) if (!save.isLogout || !warning.includes('as a logout')) this.warn(warning);
+    const what = save.isNewLogin ? 'a new login' : save.isRotation ? 'a rotation' : 'the state';
+    debug?.(`"${this.name}": saved ${what} of ${save.sites.join(', ')} as version ${this.#versionIn(answer)}`);
     const isReleased = /\brelease\b/.test(answer.headers.get('preference-applied') ?? '');
     return { version: this.#versionIn(answer), kept, isReleased };
   }
@@ -238,8 +265,23 @@ export class SessionApi {
     return this.#sites({ method: 'PATCH', path: '/sites', json: { site, ...lists } });
   }
 
-  report(json: Report): Promise<Sites> {
-    return this.#sites({ method: 'POST', path: '/health', json });
+  /** Stores the login's own check at a host. It returns nothing if the server is too old for that. */
+  storeCheck(site: string, check: Check): Promise<Sites | undefined> {
+    const json = { site, check: { ...check, url: redacted(check.url) } };
+    return this.#sites({ method: 'PATCH', path: '/sites', json, isRepeatable: true }).catch((error: unknown) => {
+      if (!lacksField(error)) throw error;
+      return undefined;
+    });
+  }
+
+  /** An older server gets a report without its evidence, and no inferred one: it would take that for a check's. */
+  report({ url, cause, inferred, agent = processName(), ...plain }: Report & Evidence): Promise<Sites> {
+    const send = (json: object) => this.#sites({ method: 'POST', path: '/health', json });
+    const page = url && redacted(url).slice(0, MAX_URL_CHARACTERS);
+    return send({ ...plain, url: page, cause, inferred, agent }).catch((error: unknown) => {
+      if (!(inferred ? hasCode(error, 'invalid_request') : lacksField(error))) throw error;
+      return inferred ? this.inspect() : send(plain);
+    });
   }
 
   /** The sites, with the stored answers of one after a generation. */

@@ -26,6 +26,8 @@ export const READ_FRAME = `({ origin: location.origin,
 /** The result of the user's `login`. */
 export interface NewLogin {
   state: StorageState;
+  /** The page at which it has ended. */
+  page?: string;
   /** The hosts that its tabs have shown, in order. */
   visited: string[];
   /** The URLs, without their queries, of all its documents and of its scripts' requests. */
@@ -52,8 +54,8 @@ export class Callbacks {
 
   constructor(readonly adapter: Adapter, readonly driver: Driver, readonly settings: Settings) {}
 
-  /** Runs `check` in a new tab. `host` is the first one that the tab was sent to, and `url` where it has ended. */
-  async check(guess = this.#loginPage): Promise<{ isLoggedIn: boolean; host?: string; url: string }> {
+  /** Runs `check` in a new tab. `asked` is the first page that the tab was sent to, and `url` where it has ended. */
+  async check(guess = this.#loginPage): Promise<{ isLoggedIn: boolean; asked?: string; url: string }> {
     const { adapter, driver } = this;
     for (let attempt = 1; ; attempt++) {
       const [restores, tab] = [driver.restores, await adapter.newTab(driver.context)];
@@ -67,7 +69,7 @@ export class Callbacks {
       if (!isLoggedIn && driver.restores !== restores && attempt < MAX_CHECKS) continue;
       if (outcome.status === 'rejected') throw outcome.reason;
       if (!isLoggedIn) driver.warnOfMismatch();
-      return { isLoggedIn, host: seenIn(requests).visited[0], url };
+      return { isLoggedIn, asked: requests.find(({ isVisit }) => isVisit)?.url, url };
     }
   }
 
@@ -92,11 +94,12 @@ export class Callbacks {
         if (!(await this.#passes(tab, rest))) return { failedAt: await this.#urlOf(tab) };
       }
       await rest();
+      const page = await this.#urlOf(tab);
       const framed = (await adapter.askFrames(context, READ_FRAME)) as NewLogin['framed'];
       // A page that goes on running could spend the token that is saved.
       await adapter.unload(await adapter.tabsOf(context));
       const [{ state }, browserContext] = [await adapter.read(context), await adapter.readIdentity(context)];
-      return { state: { ...state, browserContext }, framed, ...seenIn(requests) };
+      return { state: { ...state, browserContext }, page, framed, ...seenIn(requests) };
     } finally {
       traffic.forget(context);
       await adapter.close(context).catch(ignore);

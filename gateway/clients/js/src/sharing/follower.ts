@@ -3,16 +3,18 @@
 // The browser sends every request itself, at most once. Only a value in it may be replaced by its successor.
 
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
+import { debug, masked } from '../debug.js';
 import { PSPError, hasCode } from '../errors.js';
 import { ignore } from '../tabs.js';
-import { hasPortableKey } from './credentials.js';
+import { hasPortableKey, isCredential } from './credentials.js';
 import type { SiteRequest, SiteResponse } from './adapter.js';
 import type { Logins, Parts } from './logins.js';
 import { endpointOf } from './patterns.js';
-import { type SiteAnswer, answerOf } from './protocol/answers.js';
+import { type SiteAnswer, answerFields, answerOf } from './protocol/answers.js';
 import type { Carried, Need } from './protocol/cookies.js';
 import { type Purpose, leadsToSignIn, leavesOrigin, purposeOf } from './protocol/requests.js';
 import type { Refresh } from './protocol/tokens.js';
+import { type Seen, isOutage } from './protocol/witness.js';
 import type { Queue } from './queue.js';
 import { ADVICE, REASONS, notSent, redacted } from './reasons.js';
 import type { Repairs } from './repairs.js';
@@ -25,6 +27,12 @@ const RESPONSE_MS = { alone: 30_000, other: 5_000, poll: 200 };
 /** How long a request waits for a turn that it takes only as a precaution, and once such a wait has been in vain. */
 const PATIENCE_MS = { large: 20_000, untried: 5_000, again: 1_000 };
 const MAX_POLLS = 256;
+const PLANS = {
+  send: 'leaves as it is',
+  replay: 'gets the response that another agent has stored',
+  private: 'has no credential of the stored login',
+  restore: 'has a credential of a replaced login',
+};
 
 /** A response that waits in the browser. */
 export interface Reply extends SiteResponse {
@@ -35,8 +43,7 @@ export interface Reply extends SiteResponse {
 }
 
 /** A request that waits in the browser, until one of the methods ends it. None of them throws. */
-export interface Exchange {
-  request: SiteRequest;
+export interface Exchange extends Seen {
   /** A navigation, a request of a script, or any other, such as for an image. */
   kind: 'document' | 'script' | 'other';
   /** Set by the follower. A redirect inherits it. */
@@ -70,9 +77,14 @@ export class Follower {
   readonly #polls = new Set<string>();
   /** The requests in flight that sign in or out. */
   readonly #signIns = new Set<SiteRequest>();
+  /** How many responses are awaited, and when the last one came. */
+  #awaited = 0;
+  #repliedAt = 0;
   #hasWaitedInVain = false;
   /** Why no turn can be had, if that will not change. */
   #refusal?: unknown;
+  /** How many responses have outlasted their turns, and are still awaited. */
+  #late = 0;
   #isSealed = false;
 
   constructor(parts: Parts, { queue, logins, repairs }: Peers) {
@@ -81,18 +93,29 @@ export class Follower {
     this.rotations = new Rotations(parts);
     this.turns = new Turns(turnLock, queue, {
       version: () => updates.copy.stored.version,
-      begin: (held) => {
+      begin: async (held) => {
         this.#hasWaitedInVain = false;
-        return updates.sync(held);
+        await updates.sync(held);
+        if (!updates.copy.isIsolated) return;
+        await updates.alone(async () => {
+          const jar = await updates.jar?.cookies().catch(ignore);
+          if (jar && this.#late === 0 && !this.rotations.hasUnsaved) updates.cookies.dropChanged(jar);
+        });
       },
       hasUnsaved: () => this.rotations.hasUnsaved,
       end: (held, isAwaited) => this.#track(this.rotations.store(held, isAwaited)),
       fail: (error) => {
         if (endsTurns(error)) this.#refusal = error;
-        if (this.rotations.hasUnsaved) api.warn(`A rotated credential may not be saved. ${(error as Error).message}`);
+        const { message } = error as Error;
+        if (this.rotations.hasUnsavedCredential) api.warn(`A rotated credential may not be saved. ${message}`);
         this.rotations.drop();
       },
     });
+  }
+
+  /** For how long no request to the login's sites has been running. */
+  get quietMs(): number {
+    return this.#awaited + this.#running.size > 0 ? 0 : performance.now() - this.#repliedAt;
   }
 
   /** Waits for the requests that may rotate a credential, and then for the end of their turn. */
@@ -133,6 +156,8 @@ export class Follower {
     const need = cookies.need(request.url, kind) ?? (isEarly || (purpose.pattern && hasCookie) ? 'large' : undefined);
     const cookie = need === 'rotating' ? 'rolling' : hasCookie ? 'some' : 'none';
     const refresh = kind === 'other' ? undefined : tokens.identify(request, purpose, cookie);
+    if (purpose.changesUser) this.#log(request, 'signs in or out, so its response is no rotation');
+    if (refresh ?? need) this.#log(request, `takes a turn for ${refresh ? 'a refresh' : `its ${need} cookie`}`);
     if (!refresh && !need) return this.#withoutTurn(exchange, purpose);
     // The request stays unanswered: an error could make the page log out, also at the site.
     if (this.#isSealed) return;
@@ -141,6 +166,10 @@ export class Follower {
       : this.#withCookie(exchange, purpose, need ?? 'untried');
     const isServed = await this.#track(work, ...(refresh && kind === 'script' ? [this.#refreshes] : []));
     if (!isServed) await this.#withoutTurn(exchange, purpose);
+  }
+
+  #log({ method, url }: SiteRequest, text: string): void {
+    debug?.(`"${this.#parts.api.name}": ${method} ${masked(url)} ${text}`);
   }
 
   #track<T>(work: Promise<T>, ...others: Set<Promise<unknown>>[]): Promise<T> {
@@ -170,14 +199,14 @@ export class Follower {
     }
     const carried = cookies.carried(exchange.request.url);
     const changed = tokens.withNewest(exchange.request, purpose.fields);
-    if (carried.size === 0 && exchange.kind !== 'document') return exchange.pass(changed);
+    const isWatched = exchange.kind === 'document' || updates.witness.watches(exchange.request);
+    if (carried.size === 0 && !isWatched) return exchange.pass(changed);
     const reply = await this.#send(exchange, changed);
-    const observation = this.#observation(exchange, carried, reply);
+    const observation = { ...this.#observation(exchange, carried, reply), isCasual: true };
     const look = updates.alone(async () => {
       const jar = carried.size > 0 ? await updates.jar?.cookies().catch(ignore) : undefined;
-      if (jar && cookies.observe(jar, [observation], this.#refreshes.size === 0).places.length > 0) {
-        this.rotations.add(observation);
-      }
+      const change = jar && cookies.observe(jar, [observation], this.#refreshes.size === 0);
+      if (change?.places.length) this.rotations.add({ ...observation, isMinor: !change.hasRotated });
       await updates.pull();
     });
     void this.#deliver(exchange, reply);
@@ -226,7 +255,10 @@ export class Follower {
         return exchange.abort();
       }
       const plan = decide();
+      const isSwapped = plan.kind === 'send' && plan.token !== token?.value;
+      this.#log(request, isSwapped ? 'leaves with the successor of its token' : PLANS[plan.kind]);
       if (plan.kind === 'replay') {
+        updates.witness.refreshed(request, holder, 'served');
         updates.copy.shown.set(site, plan.generation);
         return exchange.replay?.(plan.answer);
       }
@@ -234,8 +266,12 @@ export class Follower {
       const sending = this.#send(exchange, sent?.request);
       await this.#await(request, purpose.mayRefresh || isDocument, sending, async (reply) => {
         const observation = this.#observation(exchange, carried, reply);
-        this.rotations.add(observation, sent && (await this.#served(refresh, sent.token, reply)));
-        if (sent && reply && this.#endsLogin(refresh, reply.status)) refusal = reply.status;
+        const served = sent && (await this.#served(refresh, sent.token, reply));
+        this.rotations.add(observation, served);
+        // A token that the storage hides could come from a test's mock.
+        const counts = sent && reply && !(updates.copy.isIsolated && token && !updates.tokens.isOfLogin(token.value));
+        if (counts) this.#witness(refresh, reply.status, served?.answer);
+        if (counts && this.#endsLogin(refresh, reply.status)) refusal = reply.status;
         else if (sent && reply && sent.token !== token?.value && leavesOrigin(request, reply)) {
           api.warn(`A refresh at ${redacted(request.url)} was redirected to another origin, so it was ended.`);
           await reply.abort();
@@ -253,7 +289,7 @@ export class Follower {
   /** Reads the response to a refresh of the stored login. Returns nothing unless the site has served it. */
   async #served(refresh: Refresh, sent: string | undefined, reply?: Reply): Promise<Served | undefined> {
     const { copy, tokens } = this.#parts.updates;
-    if (!reply || reply.status >= 500 || [408, 429].includes(reply.status)) copy.doubtful.add(refresh.holder);
+    if (!reply || isOutage(reply.status)) copy.doubtful.add(refresh.holder);
     if (!reply || reply.status >= 400) return undefined;
     const hasBody = reply.status < 300 && !/event-stream/.test(reply.headers['content-type'] ?? '');
     const answer = answerOf(refresh.request, reply, hasBody ? await reply.body() : '');
@@ -263,6 +299,17 @@ export class Follower {
     return { refresh, answer, sent, atMs: Date.now() };
   }
 
+  #witness({ request, purpose, token, holder }: Refresh, status: number, answer?: SiteAnswer): void {
+    const { witness } = this.#parts.updates;
+    if (!purpose.mayRefresh || !(token ?? purpose.onlyRefreshes)) return;
+    const fields = answer ? answerFields(answer) : [];
+    // An access token at a URL such as `/feed/refresh` is refused whenever it has expired.
+    const isRefused = token && token.part !== 'headers' && [400, 401].includes(status);
+    const isDeclined = status === 401 || (token && (status === 403 || fields.some(({ path }) => /error/.test(path))));
+    if (token && fields.some(isCredential)) witness.refreshed(request, holder, 'served');
+    else if (isRefused || isDeclined) witness.refreshed(request, holder, isRefused ? 'refused' : 'declined');
+  }
+
   /** Whether a refusal calls for a new login. Without an option that says how, the page may find a way itself. */
   #endsLogin({ purpose, token, holder }: Refresh, status: number): boolean {
     if (purpose.pattern === 'own') return [400, 401, 403].includes(status);
@@ -270,9 +317,19 @@ export class Follower {
   }
 
   async #send(exchange: Exchange, changed?: SiteRequest): Promise<Reply | undefined> {
-    if (exchange.changesUser) this.#signIns.add(exchange.request);
+    const [{ request }, { cookies, tokens, witness }] = [exchange, this.#parts.updates];
+    const token = request.headers.authorization?.split(' ').at(-1);
+    const hasCookie = cookies.sitesAt(request.url).length > 0;
+    const credential = token && tokens.isOfLogin(token) ? 'token' : hasCookie ? 'cookie' : undefined;
+    const note = witness.sending(exchange, credential);
+    if (exchange.changesUser) this.#signIns.add(request);
+    this.#awaited++;
     const reply = await exchange.send(changed);
-    this.#signIns.delete(exchange.request);
+    this.#awaited--;
+    this.#repliedAt = performance.now();
+    this.#signIns.delete(request);
+    this.#log(request, `-> ${reply?.status ?? 'no response'}`);
+    note(reply);
     return reply;
   }
 
@@ -288,7 +345,8 @@ export class Follower {
     const taken = sending.then(take).then(() => true);
     if (await Promise.race([taken, sleep(boundMs, false, { ref: false })])) return void this.#polls.delete(endpoint);
     if (!isSlow && this.#polls.size < MAX_POLLS) this.#polls.add(endpoint);
-    taken.then(() => this.turns.start(), ignore);
+    this.#late++;
+    taken.finally(() => this.#late--).then(() => this.turns.start(), ignore);
   }
 
   #observation({ request, changesUser }: Exchange, carried: Carried, reply: Reply | undefined) {

@@ -1,7 +1,9 @@
 // Gets an agent a login that works: it runs `login` under the lock, or reports and waits for another agent's.
 
+import { debug } from '../debug.js';
 import { PSPError, hasCode } from '../errors.js';
 import { besideOthers } from '../identity.js';
+import { PROGRAM } from '../program.js';
 import { similarNames } from '../similar.js';
 import { ignore } from '../tabs.js';
 import type { Granted, SessionApi, Snapshot } from './api.js';
@@ -9,12 +11,17 @@ import { Callbacks, type NewLogin } from './callbacks.js';
 import { changes } from './changes.js';
 import { credentialsOf, framesWithoutToken, hasPortableKey } from './credentials.js';
 import type { Driver } from './driver.js';
+import { type Cause, type Check, explain } from './explain.js';
 import type { Held, Lock } from './lock.js';
 import type { Settings } from './options.js';
 import { matches } from './patterns.js';
 import { type WorkingCopy, onlySite } from './protocol/copy.js';
+import { isElsewhere, recordOf, reportFor } from './protocol/hosts.js';
 import { ADVICE, REASONS, checkedAt, inFrame, notLoggedIn } from './reasons.js';
-import { EMPTY_STATE, hostOf, isEmpty, isSame, partOf, sitesIn, supersedes, withUnvisited } from './states.js';
+import { type Reports, isFresh } from './reports.js';
+import {
+  EMPTY_STATE, addressesIn, hostOf, isEmpty, isSame, partOf, sitesIn, supersedes, withUnvisited,
+} from './states.js';
 import type { Updates } from './updates.js';
 
 /** A failure seems later than it was, by the time that the server's response has taken. */
@@ -31,6 +38,7 @@ export interface Parts {
   updates: Updates;
   copy: WorkingCopy;
   driver: Driver;
+  reports: Reports;
   settings: Settings;
 }
 
@@ -46,6 +54,8 @@ export class Logins {
   #checkedCount = 0;
   #namedHost?: string;
   #guessedSite?: string;
+  /** The page on which `check` has run last. */
+  #checked?: string;
 
   constructor(parts: Parts) {
     this.#parts = parts;
@@ -66,6 +76,22 @@ export class Logins {
   get wanted(): string[] | undefined {
     const { copy, settings: { sites, group } } = this.#parts;
     return sites && copy.sites.withGroups([...sites, ...group].map((host) => copy.siteOf(host)));
+  }
+
+  /** The login's own check at the agent's host. */
+  get ownCheck(): Check | undefined {
+    const { copy, settings: { url } } = this.#parts;
+    const checks = copy.sites.status(this.home ?? '').hosts.flatMap(({ check }) => check ?? []);
+    return url === undefined ? checks[0] : recordOf(copy, hostOf(url))?.check;
+  }
+
+  /** Why sites need a login, and what to do about it, as `psp-edge why` says it. */
+  get failures(): string[] {
+    const { api: { name }, copy: { stored: { sites, state } } } = this.#parts;
+    return explain({ name, sites: sites.body.sites ?? {}, addresses: addressesIn(state), program: PROGRAM })
+      .filter(({ health, site }) => health === 'needs_login' && (this.wanted?.includes(site) ?? true) &&
+        (isEmpty(state) || sites.status(site).reason === 'reported'))
+      .map(({ text, command }) => `${text} Run \`${command}\`.`);
   }
 
   /** The given pattern and the stored ones. */
@@ -105,6 +131,7 @@ export class Logins {
   /** Why a snapshot is not worth a try. With `check`, the page decides over reports and expiry times. */
   problemOf({ state, sites }: Snapshot, site = this.home): string | undefined {
     const { copy, settings } = this.#parts;
+    if (settings.isVisit) return isEmpty(state) ? REASONS.missing : undefined;
     if (isEmpty(site === undefined ? state : copy.part(state, site))) {
       return settings.hasCheck && !settings.sites && !isEmpty(state) ? undefined : REASONS.missing;
     }
@@ -112,17 +139,24 @@ export class Logins {
     if (sites.anyInGroup(site, ({ refreshState }) => refreshState === 'interrupted')) return REASONS.interrupted;
     const { health, reason } = sites.status(site);
     if (settings.hasCheck || health !== 'needs_login') return undefined;
-    if (reason === 'reported') return REASONS.reported;
+    if (reason === 'reported') {
+      const report = reportFor(copy, site, settings.url ?? (settings.hasLogin ? '' : undefined));
+      // An inference can be wrong, so it stops no agent that has no way to a new login.
+      const hasWay = settings.hasLogin || (settings.waitForLogin > 0 && !settings.isLent);
+      return report === 'certain' || (report === 'inferred' && hasWay) ? REASONS.reported : undefined;
+    }
     return settings.hasLogin && this.count === 0 ? REASONS.end : undefined;
   }
 
   /** Runs `check`, if there is one. Returns the reason for the user if it is false. */
   async check(): Promise<string | undefined> {
-    const { copy, settings } = this.#parts;
+    const { api, copy, settings } = this.#parts;
     if (!settings.hasCheck) return undefined;
     const start = performance.now();
-    const { isLoggedIn, host, url } = await this.#callbacks.check(this.#guessPage(copy.base));
-    this.#namedHost ??= host;
+    const { isLoggedIn, asked, url } = await this.#callbacks.check(this.#guessPage(copy.base));
+    debug?.(`"${api.name}": \`check\` returned ${isLoggedIn}`);
+    this.#namedHost ??= asked && hostOf(asked);
+    this.#checked = asked;
     const seconds = Math.round((performance.now() - start) / 1000);
     return isLoggedIn ? undefined : `${REASONS.check} for ${seconds} s ${checkedAt(url)}`;
   }
@@ -141,6 +175,7 @@ export class Logins {
     if (held.failure && held.failure.at > this.#begunAt + FAILURE_MARGIN_MS) {
       throw notLoggedIn(api.name, site, `${REASONS.otherFailed}: ${held.failure.message}`, ADVICE.mendLogin);
     }
+    debug?.(`"${api.name}": runs \`login\``);
     this.isRunning = true;
     try {
       await this.#logIn(held.token, failed, site);
@@ -151,7 +186,7 @@ export class Logins {
         : `\`login\` threw ${error instanceof Error ? error.name : 'an error'}`;
       if (!api.signal?.aborted) held.ownFailure = text.replace(/[^ -~]/g, '').slice(0, MAX_FAILURE_CHARACTERS);
       // The user needs the error of the login more than that of the report.
-      await this.report('needs_login', failed.version, site).catch(ignore);
+      await this.reportBroken('login_failed', failed.version, site).catch(ignore);
       throw error;
     } finally {
       this.isRunning = false;
@@ -189,17 +224,42 @@ export class Logins {
     for (const origin of framesWithoutToken(login.framed, partOf(state, copy.within(sites)))) api.warn(inFrame(origin));
     if (!settings.hasCheck) api.warn('The result of `login` was saved unverified. Pass `check` to verify it.');
     this.count++;
+    const { page = '' } = login;
+    if (sites.map(tailOf).includes(tailOf(hostOf(page)))) await this.#parts.reports.offerPage(hostOf(page), page);
   }
 
-  /** Reports a site's health, unless the server knows it already. */
-  async report(status: 'ok' | 'needs_login', version: string, site = this.home): Promise<void> {
-    const { api, copy } = this.#parts;
+  /** The page that the agent is concerned with at a site, and the hosts that it has contacted. */
+  #placeAt(site: string): { url?: string; hosts: string[] } {
+    const { settings, updates: { copy, witness } } = this.#parts;
+    const visits = witness.at(site);
+    const named = copy.groupOf(site).includes(this.home ?? site) ? (this.#checked ?? settings.url) : undefined;
+    const url = named ?? (visits.find(({ last }) => last.refusal) ?? visits[0])?.last.url;
+    return { url, hosts: url ? [hostOf(url), ...(witness.visits.get(hostOf(url))?.contacted ?? [])] : [] };
+  }
+
+  /** Reports that a site needs a login, unless the agent has only been at a host that the login is not for. */
+  async reportBroken(cause: Cause | undefined, version: string, site = this.home): Promise<void> {
+    const { copy, reports } = this.#parts;
     if (site === undefined) return;
-    const { stored, health, reason, isLastGood } = copy.sites.status(site);
-    const isKnown = status === 'ok'
-      ? (health === 'ok' || health === 'ends_soon') && isLastGood && version === copy.sites.body.version
-      : health === 'needs_login' && reason !== 'end';
-    if (stored && !isKnown) copy.sites = await api.report({ site, status, version });
+    const [{ stored, health, reason }, { url, hosts }] = [copy.sites.status(site), this.#placeAt(site)];
+    const isKnown = health === 'needs_login' &&
+      (!cause || (reason !== 'end' && reportFor(copy, site, url) === 'certain'));
+    if (!stored || isKnown || isElsewhere(copy, site, hosts)) return;
+    await reports.send({ site, status: 'needs_login', version, cause, url }).catch((error: unknown) => {
+      // An agent with a reader's key must still learn that it is logged out.
+      if (!hasCode(error, 'forbidden')) throw error;
+    });
+  }
+
+  /** What the report of a logout in a site's group says. Call it before the save, which forgets the visits. */
+  logoutAt(member: string) {
+    const { copy, witness } = this.#parts.updates;
+    const [visit] = witness.at(member);
+    const isOwn = copy.isIn(copy.signedIn, member) || copy.isIn(copy.own, member);
+    const isRefused = visit?.last.refusal?.cause === 'refresh_refused';
+    const cause: Cause = isRefused ? 'refresh_refused' : isOwn ? 'logout' : 'cleared';
+    const isThirdParty = !visit && !isOwn && !copy.groupOf(member).includes(this.home ?? '');
+    return { site: visit?.site ?? member, cause, url: visit?.last.url, isThirdParty };
   }
 
   /** Whether the agent has logged in since it last marked a version as good. */
@@ -212,8 +272,12 @@ export class Logins {
     const { api, copy, settings } = this.#parts;
     if (!settings.hasCheck || this.home === undefined) return;
     this.#checkedCount = this.count;
-    const version = copy.versionOf(this.home);
-    await this.report('ok', version).catch((error: unknown) => {
+    const [{ reports }, site, url] = [this.#parts, this.home, this.#checked];
+    const [version, { stored, isLastGood }] = [copy.versionOf(site), copy.sites.status(site)];
+    const isKnown = isLastGood && version === copy.sites.body.version && isFresh(copy, site, hostOf(url ?? ''));
+    if (!stored || isKnown) return;
+    if (url) await reports.offerPage(site, url);
+    await reports.send({ site, status: 'ok', version, url }).catch((error: unknown) => {
       if (!(error instanceof PSPError)) throw error;
       // A key that may only read cannot report.
       if (error.code !== 'forbidden') api.warn(`Version ${version} was not marked as good. ${error.message}`);
@@ -236,7 +300,9 @@ export class Logins {
     }
     const similar = failed.sites.body.id ? '' : await similarNames(api.connection.transport, api.name);
     const create = reason === REASONS.missing && this.#parts.settings.isUnverified ? ` ${ADVICE.create}` : '';
-    throw notLoggedIn(api.name, site, reason, ADVICE.wait + create + similar);
+    const [why = ''] = [REASONS.missing, REASONS.reported].includes(reason) ? this.failures : [];
+    const advice = `${similar}${why} ${ADVICE.wait}${create}`.trim();
+    throw notLoggedIn(api.name, site, reason === REASONS.missing && why ? REASONS.gone : reason, advice);
   }
 
   /** The sites that a login replaces. One that it has not touched may have a login of its own. */
@@ -259,6 +325,6 @@ export class Logins {
     const stored = origins.map(({ origin }) => origin).filter((it) => copy.within([host])(hostOf(it)));
     // An address or a local name says nothing of scheme and port.
     const isPublic = /\.[a-z][^.]*$/.test(host) && !host.endsWith('.localhost');
-    return stored.sort((a, b) => a.length - b.length)[0] ?? (isPublic ? `https://${host}` : undefined);
+    return stored.sort((a, b) => a.length - b.length)[0] ?? (isPublic ? `https://${host}` : this.ownCheck?.url);
   }
 }

@@ -8,7 +8,8 @@ import type { UseOptions } from './types.js';
 const DAY_SECONDS = 86_400;
 const USE_OPTIONS = {
   sites: 'object', group: 'object', refresh: 'string', check: 'function', login: 'function', url: 'string',
-  create: 'boolean', exclusive: 'boolean', waitForLogin: 'number', context: 'object', lock: 'object',
+  create: 'boolean', exclusive: 'boolean', waitForLogin: 'number', context: 'object', lock: 'object', save: 'string',
+  rotating: 'object',
 };
 
 export function checkSeconds(name: string, value: number, least = 0, most = DAY_SECONDS): void {
@@ -36,7 +37,7 @@ export function checkOptions(options: unknown, types: Record<string, string>): v
   for (const [name, value] of Object.entries(options)) {
     if (!types[name]) throw invalid(`There is no option \`${name}\`: use ${Object.keys(types).join(', ')}.`);
     if (value !== undefined && typeof value !== types[name]) {
-      const wanted = ['sites', 'group'].includes(name) ? 'array' : types[name];
+      const wanted = ['sites', 'group', 'rotating'].includes(name) ? 'array' : types[name];
       throw invalid(`The option \`${name}\` is of type ${typeof value}: pass a value of type ${wanted}.`);
     }
   }
@@ -53,6 +54,11 @@ export function checkUseOptions(options: UseOptions<never>): void {
   }
   if (options.url !== undefined && !(/^https?:\/\//i.test(options.url) && URL.canParse(options.url))) {
     throw invalid('`url` must begin with http:// or https://.');
+  }
+  const { save = 'all', rotating = [] } = options;
+  if (!['all', 'rotations'].includes(save)) throw invalid(`\`save\` is "${save}": use "all" or "rotations".`);
+  if (!Array.isArray(rotating) || rotating.some((name) => typeof name !== 'string')) {
+    throw invalid('`rotating` is invalid: pass a list with the names of cookies.');
   }
   if (options.context && 'storageState' in options.context) {
     throw invalid('`context` must not have a storageState: the session is the state. Save yours under the name first.');
@@ -81,5 +87,10 @@ export function settingsOf(options: UseOptions<never, { baseURL?: string; userAg
     isUnverified: !traits.hasCheck && !traits.hasLogin && waitForLogin === 0 && !traits.isLent,
     isExclusive: exclusive,
     waitForLogin,
+    /** Whether the work is a test, which may mock the site and sign in as another user. */
+    isIsolated: options.save === 'rotations',
+    /** Whether the work only visits the login's own page, whatever its health. */
+    isVisit: false,
+    rotating: options.rotating ?? [],
   };
 }

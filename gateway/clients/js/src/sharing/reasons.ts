@@ -1,11 +1,15 @@
 // Says why an agent is not logged in, and what the user can do.
 
 import { NotLoggedInError } from '../errors.js';
+import { PROGRAM } from '../program.js';
+import { loginCommand } from './explain.js';
 
 export const REASONS = {
   missing: 'no login is stored',
+  gone: 'nothing of the login is left',
+  probe: 'its own page is logged out',
   check: '`check` returned false',
-  turnedAway: 'the site was out of reach for a refresh, or could not serve it',
+  turnedAway: 'the site was out of reach for a request or a refresh, or could not serve it',
   reported: 'an agent has reported that the login no longer works, or a logout was saved',
   end: 'its cookies and tokens have expired',
   interrupted: 'a refresh ended without a stored answer, so its token may be spent',
@@ -52,13 +56,18 @@ export function inFrame(origin: string): string {
     'site to `sites`, and log in with a browser that Playwright has launched.';
 }
 
+/** How a person logs in again. */
+export function fixFor(name: string, address: string): string {
+  return `To log in again, run \`${loginCommand({ name, program: PROGRAM }, address)}\`.`;
+}
+
 /** Where `check` was false, and what to try. */
 export function checkedAt(url: string): string {
   return `(at ${redacted(url)}; if that is the wrong page, set \`url\`; if it renders late, make \`check\` wait)`;
 }
 
 export function notLoggedIn(name: string, site: string | undefined, reason: string, advice: string): NotLoggedInError {
-  const ways = reason === REASONS.missing ? `${ADVICE.goBack} Otherwise: ${advice}` : advice;
+  const ways = reason === REASONS.missing ? `${advice} ${ADVICE.goBack}` : advice;
   const message = `Session "${name}" is not logged in${site ? ` to ${site}` : ''}: ${reason}. ${ways}`;
   return new NotLoggedInError(message, { code: 'needs_login' });
 }

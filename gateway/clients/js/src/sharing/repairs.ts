@@ -1,5 +1,6 @@
 // Brings a running context up to date when no rotation leads from its login to the stored one.
 
+import { debug } from '../debug.js';
 import { ignore } from '../tabs.js';
 import { keepsLogin } from './credentials.js';
 import type { Logins, Parts } from './logins.js';
@@ -79,7 +80,7 @@ export class Repairs {
     }
     await logins.load();
     if (!isReplaced()) {
-      await logins.report('needs_login', copy.stored.version, site);
+      await logins.reportBroken('refresh_refused', copy.stored.version, site);
       // No other agent can save a login while an exclusive one has the lock.
       const seconds = settings.isExclusive ? 0 : settings.waitForLogin;
       const signal = AbortSignal.any([this.#ending.signal, AbortSignal.timeout(Math.ceil(seconds * 1000))]);
@@ -96,6 +97,7 @@ export class Repairs {
     const replaced = (this.#logins.wanted ?? copy.sites.names).filter((it) => copy.superseded.has(it));
     const sites = copy.sites.withGroups([...wanted, ...(sparesTabs ? [] : replaced)]);
     for (const site of sites) this.#restores.set(site, (this.#restores.get(site) ?? 0) + 1);
+    debug?.(`"${api.name}": restores the stored login of ${sites.join(', ')}`);
     const has = copy.within(sites);
     const [stored, base] = [partOf(copy.stored.state, has), partOf(copy.base, has)];
     if (sparesTabs && jar && isSame({ ...stored, cookies: [] }, { ...base, cookies: [] })) {

@@ -52,6 +52,11 @@ export class Rotations {
     return this.#observations.length > 0 || this.#served !== undefined;
   }
 
+  /** Whether that is more than the longer life of a cookie. */
+  get hasUnsavedCredential(): boolean {
+    return this.#observations.some(({ isMinor }) => !isMinor) || this.#served !== undefined;
+  }
+
   /** Notes a response for the end of the turn, or for the next one. */
   add(observation: Observation, served?: Served): void {
     this.#observations.push(observation);

@@ -1,11 +1,13 @@
 // Saves what the work has changed, on top of what other agents have saved meanwhile.
 
+import { debug } from '../debug.js';
 import { besideOthers } from '../identity.js';
 import type { StorageState } from '../types.js';
+import { mayLoseLogin } from './credentials.js';
 import type { Logins, Parts } from './logins.js';
 import { type Outcome, changedPlaces, merge } from './protocol/merge.js';
 import { ADVICE } from './reasons.js';
-import { entriesOf, sitesIn, splice } from './states.js';
+import { entriesOf, isEmpty, sitesIn, splice } from './states.js';
 
 /** One site of each group that the work has changed and may save. */
 export function changedSites({ updates: { copy } }: Parts, logins: Logins, state: StorageState): string[] {
@@ -48,6 +50,10 @@ export async function saveChanges(parts: Parts, logins: Logins, trust: Trust): P
       const outcomes = changedSites(parts, logins, ours).map((site) => ({ site, ...merge(site, ours, circumstances) }))
         .filter(({ kind }) => trust !== 'cautious' || (kind !== 'logout' && kind !== 'doubtful'));
       warnings.push(...outcomes.flatMap((it) => warningOf(it.site, it) ?? []));
+      for (const { site, kind } of outcomes) debug?.(`"${api.name}": the work's result at ${site}: ${kind}`);
+      const isEmptied = (site: string) => isEmpty(copy.part(ours, site)) && mayLoseLogin(copy.part(base, site), ours);
+      const logouts = outcomes.filter(({ site, kind }) => kind === 'logout' || (kind === 'changes' && isEmptied(site)))
+        .map(({ site }) => logins.logoutAt(site));
 
       const merged = outcomes.flatMap((it) => (it.kind === 'changes' && it.places.length > 0 ? [it] : []));
       if (merged.length > 0) {
@@ -63,18 +69,22 @@ export async function saveChanges(parts: Parts, logins: Logins, trust: Trust): P
       }
 
       const replacing = outcomes.filter(({ kind }) => kind === 'login' || kind === 'logout');
-      if (replacing.length === 0) return;
-      const isFirst = !stored.sites.body.id;
-      const group = isFirst && settings.group.length > 1 ? settings.group : [];
-      const sites = copy.sites.withGroups([...replacing.map(({ site }) => site), ...group]);
-      const whole = besideOthers(ours, stored.state);
-      const refresh = isFirst || settings.sites ? settings.refresh : undefined;
-      const { version, kept } = await api.save(held.token, whole.state, { sites, refresh, group });
-      warnings.push(...whole.warnings, ...kept.flatMap((site) => warningOf(site, { kind: 'superseded' }) ?? []));
-      await updates.load();
-      const saved = [...sites, ...sitesIn(ours, copy.known).filter(() => isFirst)].map((site) => copy.siteOf(site));
-      updates.restored(saved.filter((site) => !kept.includes(site)));
-      for (const { site, kind } of replacing) if (kind === 'logout') await logins.report('needs_login', version, site);
+      if (replacing.length > 0) {
+        const isFirst = !stored.sites.body.id;
+        const group = isFirst && settings.group.length > 1 ? settings.group : [];
+        const sites = copy.sites.withGroups([...replacing.map(({ site }) => site), ...group]);
+        const whole = besideOthers(ours, stored.state);
+        const refresh = isFirst || settings.sites ? settings.refresh : undefined;
+        const save = { sites, refresh, group, isLogout: logouts.length > 0 };
+        const { kept } = await api.save(held.token, whole.state, save);
+        warnings.push(...whole.warnings, ...kept.flatMap((site) => warningOf(site, { kind: 'superseded' }) ?? []));
+        await updates.load();
+        const saved = [...sites, ...sitesIn(ours, copy.known).filter(() => isFirst)].map((site) => copy.siteOf(site));
+        updates.restored(saved.filter((site) => !kept.includes(site)));
+      }
+      for (const { isThirdParty, ...logout } of logouts) {
+        if (!isThirdParty || copy.has(logout.site)) await parts.reports.send({ ...logout, status: 'needs_login' });
+      }
     });
   }, lock.token ? undefined : { since: copy.stored.version, isWanted: () => true });
   for (const warning of warnings) api.warn(warning);

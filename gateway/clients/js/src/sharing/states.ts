@@ -40,6 +40,12 @@ export function sitesIn(state: StorageState, known: string[]): string[] {
   return [...new Set(hosts.filter(Boolean).map((host) => siteOf(host, known)))];
 }
 
+/** The origins of a state and the domains of its cookies, those of HttpOnly cookies first. */
+export function addressesIn({ cookies, origins }: StorageState): string[] {
+  const domains = [...cookies.filter(({ httpOnly }) => httpOnly), ...cookies].map(({ domain }) => domain);
+  return [...new Set([...origins.map(({ origin }) => origin), ...domains])];
+}
+
 export function partOf(state: StorageState, has: HostFilter): StorageState {
   return {
     cookies: state.cookies.filter((cookie) => has(ownerOf(cookie))),

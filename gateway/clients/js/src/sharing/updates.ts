@@ -9,6 +9,7 @@ import type { StoredAnswer } from './protocol/answers.js';
 import { Cookies } from './protocol/cookies.js';
 import { WorkingCopy } from './protocol/copy.js';
 import { Tokens } from './protocol/tokens.js';
+import { type Sight, Witness } from './protocol/witness.js';
 import { Queue } from './queue.js';
 
 /** How long a request without a turn waits for an update that has begun. */
@@ -22,6 +23,7 @@ export interface Jar {
   setCookies(cookies: Cookie[]): Promise<void>;
   /** The localStorage of those origins that a tab shows. */
   storage(origins: string[]): Promise<StorageState['origins']>;
+  sight(tab: string): Promise<Sight | undefined>;
 }
 
 function isNewer(version: string, than: string): boolean {
@@ -32,6 +34,7 @@ export class Updates {
   readonly copy = new WorkingCopy();
   readonly tokens = new Tokens(this.copy);
   readonly cookies = new Cookies(this.copy);
+  readonly witness = new Witness(this.copy);
   /** Set while the context is followed. */
   jar?: Jar;
   /** Called when the stored login or the context has changed. */
@@ -151,6 +154,7 @@ export class Updates {
   restored(sites?: string[]): void {
     this.copy.restored(sites);
     this.tokens.forget(sites);
+    this.witness.forget(sites);
   }
 
   async #answers(site: string) {

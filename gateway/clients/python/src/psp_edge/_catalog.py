@@ -62,7 +62,14 @@ async def summaries(client: Sharing, *, tag: str | None, site: str | None, healt
 async def status(client: Sharing, name: str) -> Status:
     with body_of(await client.runtime.send(client.cluster, read_request(name, "/sites"))) as body:
         sites = {
-            site: SiteHealth(it["health"], it["reason"], _time_in(it, "ends"), _time_in(it, "reported"), it["stored"])
+            site: SiteHealth(
+                health=it["health"],
+                reason=it["reason"],
+                ends=_time_in(it, "ends"),
+                reported=_time_in(it, "reported"),
+                stored=it["stored"],
+                worked=_time_in(it, "worked"),
+            )
             for site, it in body.get("sites", {}).items()
         }
         lock = LockStatus(body["lock"]["holder"], time_of(body["lock"]["expires"])) if "lock" in body else None

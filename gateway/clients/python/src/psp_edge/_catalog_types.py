@@ -50,6 +50,8 @@ class SiteHealth:
     reported: datetime | None
     stored: bool
     """Whether the login has cookies or storage of this site."""
+    worked: datetime | None = None
+    """When an agent last saw the site logged in."""
 
 
 @dataclass(frozen=True)

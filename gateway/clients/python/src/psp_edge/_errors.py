@@ -54,8 +54,8 @@ class NotLoggedInError(PSPError):
 
 
 ADVICE = {
-    "session_not_found": "If it was deleted, `undelete` it before a save takes its name. Otherwise log in and save it "
-    "first. Names are case-sensitive, and a restricted key sees only its sessions.",
+    "session_not_found": "Check the name, which is case-sensitive, or log in and save it first. A restricted key sees "
+    "only its sessions. If it was deleted, `undelete` it before a save takes its name.",
     "session_expired": "Renew it with `update` and a later `expires`, or log in and save it again.",
     "version_mismatch": "Read the session again and save with its etag, or save without a condition.",
     "locked": "Write inside `lock`, which waits for the holder, or raise its `wait_seconds`.",

@@ -15,6 +15,7 @@ from typing import Any
 
 import httpx
 
+from ._debug import USER_AGENT, log_request
 from ._endpoints import origin_of
 from ._errors import Answer, PSPError
 from ._network import Connection
@@ -39,7 +40,7 @@ class _Exchange:
             "method": request.method,
             "url": attempt.url,
             "params": request.query,
-            "headers": {**attempt.headers, "Authorization": f"Bearer {cluster.key}"},
+            "headers": {**attempt.headers, "Authorization": f"Bearer {cluster.key}", "User-Agent": USER_AGENT},
             "content": request.body,
         }
 
@@ -53,7 +54,14 @@ class _Exchange:
             raise httpx.ReadTimeout("")
 
     def answer(self, response: httpx.Response) -> Answer:
-        return Answer(self._node, response.status_code, response.headers, bytes(self._body))
+        answer = Answer(self._node, response.status_code, response.headers, bytes(self._body))
+        log_request(self.arguments["method"], self.attempt.url, answer, self._end - self.timeout)
+        return answer
+
+    def fail(self, failure: Exception) -> PSPError:
+        error = self.connection.unreachable(failure, len(self.arguments["content"] or b""))
+        log_request(self.arguments["method"], self.attempt.url, error, self._end - self.timeout)
+        return error
 
     def run(self) -> Answer | PSPError:
         try:
@@ -65,7 +73,7 @@ class _Exchange:
                     self.receive(response, chunk)
                 return self.answer(response)
         except FAILURES as failure:
-            return self.connection.unreachable(failure, len(self.arguments["content"] or b""))
+            return self.fail(failure)
 
     def start(self, *, in_thread: bool) -> futures.Future[Answer | PSPError]:
         """Runs the attempt. Unlike that of an executor, its thread does not delay the end of the process."""
@@ -98,7 +106,7 @@ class _Exchange:
         try:
             return await asyncio.wait_for(exchange(), self.timeout)
         except FAILURES as failure:
-            return self.connection.unreachable(failure, len(self.arguments["content"] or b""))
+            return self.fail(failure)
 
 
 def send(cluster: Cluster, request: Request) -> Answer:

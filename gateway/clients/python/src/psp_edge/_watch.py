@@ -11,6 +11,7 @@ import httpx
 
 from ._base import check_name
 from ._catalog_types import WatchEvent
+from ._debug import USER_AGENT
 from ._endpoints import origin_of
 from ._errors import Answer, PSPError
 from ._history import VERSION
@@ -109,7 +110,7 @@ class Watch:
             "method": "GET",
             "url": f"{node}/api/v2/sessions/@{self._name}/events",
             "params": self._query,
-            "headers": {"Authorization": f"Bearer {cluster.key}"} | cluster.endpoints.headers,
+            "headers": {"Authorization": f"Bearer {cluster.key}", "User-Agent": USER_AGENT} | cluster.endpoints.headers,
         }
 
     def _open(self, response: httpx.Response) -> None:

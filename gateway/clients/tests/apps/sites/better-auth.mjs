@@ -22,12 +22,15 @@ async function start(site) {
   const { memoryAdapter } = await importFrom('better-auth', 'better-auth/adapters/memory');
   const { fromNodeHeaders, toNodeHandler } = await importFrom('better-auth', 'better-auth/node');
   const server = await site.serve();
+  const tables = { user: [], session: [], account: [], verification: [] };
+  site.logOut = () => tables.session.splice(0);
   const auth = betterAuth({
     baseURL: site.url,
-    database: memoryAdapter({ user: [], session: [], account: [], verification: [] }),
+    database: memoryAdapter(tables),
     databaseHooks: { session: { create: { after: async () => site.recordLogin() } } },
     emailAndPassword: { enabled: true, autoSignIn: false },
     secret: randomUUID(),
+    session: site.idleSeconds ? { expiresIn: site.idleSeconds, updateAge: 1 } : {},
     telemetry: { enabled: false },
   });
   await auth.api.signUpEmail({ body: { name: USER, email: `${USER}@shop.example`, password: PASSWORD } });
@@ -36,7 +39,9 @@ async function start(site) {
     const { pathname, searchParams } = new URL(request.url, site.url);
     if (pathname === '/') return sendHtml(response, pageOf(connect));
     if (pathname !== '/api/notes') return handle(request, response);
-    const session = await auth.api.getSession({ headers: fromNodeHeaders(request.headers) });
+    const { response: session, headers } =
+      await auth.api.getSession({ headers: fromNodeHeaders(request.headers), returnHeaders: true });
+    response.setHeader('Set-Cookie', headers.getSetCookie());
     if (!session) return response.writeHead(401).end();
     if (request.method === 'POST') site.recordWrite(searchParams.get('id'));
     response.end('[]');

@@ -1,12 +1,12 @@
 """The server of `django-admin.mjs`."""
 
 from django.urls import path
-from django_project import LIFETIME, configure, record, serve
+from django_project import IDLE, LIFETIME, configure, record, serve
 
 configure(
     ["django.contrib.admin", "django.contrib.messages", "django.contrib.staticfiles"],
     middleware=["django.middleware.csrf.CsrfViewMiddleware", "django.contrib.messages.middleware.MessageMiddleware"],
-    SESSION_COOKIE_AGE=LIFETIME.seconds,
+    SESSION_COOKIE_AGE=(IDLE or LIFETIME).seconds,
     SESSION_SAVE_EVERY_REQUEST=True,
 )
 

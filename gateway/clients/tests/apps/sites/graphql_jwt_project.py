@@ -1,7 +1,7 @@
 """The server of `graphql-jwt.mjs`."""
 
 from django.urls import path
-from django_project import LIFETIME, configure, page_urls, record, serve
+from django_project import DAY, IDLE, LIFETIME, configure, page_urls, record, serve
 
 configure(
     ["graphene_django", "graphql_jwt.refresh_token"],
@@ -10,6 +10,7 @@ configure(
     GRAPHQL_JWT={
         "JWT_EXPIRATION_DELTA": LIFETIME,
         "JWT_LONG_RUNNING_REFRESH_TOKEN": True,
+        "JWT_REFRESH_EXPIRATION_DELTA": IDLE or DAY,
         "JWT_VERIFY_EXPIRATION": True,
     },
 )

@@ -33,6 +33,7 @@ export default {
   kind: 'a refresh revokes the old access token',
   needs: ['django', 'oauth2-client'],
   lifetime,
+  slides: false,
   steps: STEPS,
   start: (site) =>
     startDjango(site, 'oauth_toolkit_project.py', { lifetime, page: pageOf(connect), scripts: 'oauth2-client' }),

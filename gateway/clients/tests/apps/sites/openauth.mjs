@@ -42,16 +42,20 @@ async function startIssuer(site, subjects) {
   // The issuer logs each request with the `console.log` that it finds now, and has no option against that.
   const { log } = console;
   console.log = () => {};
+  const storage = MemoryStorage();
+  site.logOut = async () => {
+    for (const [key] of await Array.fromAsync(storage.scan(['oauth:refresh']))) await storage.remove(key);
+  };
   const app = issuer({
     allow: async () => true,
     providers: { form: { type: 'form', init } },
-    storage: MemoryStorage(),
+    storage,
     subjects,
     success(response, { username }) {
       site.recordLogin();
       return response.subject('user', { username });
     },
-    ttl: { access: lifetime, reuse: lifetime, retention: 3600 },
+    ttl: { access: lifetime, refresh: site.idleSeconds, reuse: lifetime, retention: 3600 },
   });
   console.log = log;
   const server = http.createServer(getRequestListener(app.fetch, { overrideGlobalObjects: false }));

@@ -2,6 +2,7 @@
 // the last three. Its clock runs faster here. A write adds a contact.
 /* global rcmail, URLSearchParams */
 
+import { execFileSync } from 'node:child_process';
 import { copyFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
@@ -43,8 +44,10 @@ async function start(site) {
     include_path: installed('roundcube', 'usr/share/php'),
   };
   const options = Object.entries(settings).flatMap(([name, value]) => ['-d', `${name}=${value}`]);
+  const purge = "(new PDO('sqlite:db.sqlite'))->exec('DELETE FROM session');";
+  site.logOut = () => execFileSync('php', ['-r', purge], { cwd: site.folder });
   await site.spawn((address) => ['php', ...options, '-q', '-S', address, '-t', root], {
-    FAKETIME: `+0 x${CLOCK_RATE}`,
+    FAKETIME: `+0 x${site.idleSeconds ? SESSION_SECONDS / site.idleSeconds : CLOCK_RATE}`,
     FAKETIME_DONT_FAKE_MONOTONIC: '1',
     LD_PRELOAD: installed('roundcube', 'libfaketime.so.1'),
     ROUNDCUBE_CONFIG_DIR: site.folder,

@@ -1,7 +1,7 @@
 """The server of `simplejwt.mjs`."""
 
 from django.urls import path
-from django_project import LIFETIME, configure, page_urls, record, serve
+from django_project import DAY, IDLE, LIFETIME, configure, page_urls, record, serve
 
 configure(
     ["rest_framework", "rest_framework_simplejwt.token_blacklist"],
@@ -9,7 +9,12 @@ configure(
         "DEFAULT_AUTHENTICATION_CLASSES": ["rest_framework_simplejwt.authentication.JWTAuthentication"],
         "DEFAULT_PERMISSION_CLASSES": ["rest_framework.permissions.IsAuthenticated"],
     },
-    SIMPLE_JWT={"ACCESS_TOKEN_LIFETIME": LIFETIME, "ROTATE_REFRESH_TOKENS": True, "BLACKLIST_AFTER_ROTATION": True},
+    SIMPLE_JWT={
+        "ACCESS_TOKEN_LIFETIME": LIFETIME,
+        "REFRESH_TOKEN_LIFETIME": IDLE or DAY,
+        "ROTATE_REFRESH_TOKENS": True,
+        "BLACKLIST_AFTER_ROTATION": True,
+    },
 )
 
 

@@ -14,7 +14,7 @@ import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CLIENTS } from '../../support/programs.mjs';
 
-const TESTED = resolve(process.env.CLIENTS || CLIENTS);
+export const TESTED = resolve(process.env.CLIENTS || CLIENTS);
 const COMMANDS = { js: [process.execPath, 'agent.mjs'], python: ['python3', 'agent.py'] };
 /** How much longer than planned a job may take. */
 const GRACE_SECONDS = 90;

@@ -14,6 +14,8 @@ from django.urls import path
 from django.views import static
 
 LIFETIME = timedelta(seconds=int(os.environ["LIFETIME"]))
+IDLE = timedelta(seconds=int(os.environ["IDLE"] or 0))
+DAY = timedelta(days=1)
 
 
 def record(event):
@@ -73,10 +75,23 @@ def page_urls():
     ]
 
 
+def end_sessions(_):
+    from django.apps import apps
+
+    for model in apps.get_models():
+        if model.__name__ in ("Session", "RefreshToken", "AccessToken"):
+            model.objects.all().delete()
+        elif model.__name__ == "OutstandingToken":
+            for token in model.objects.all():
+                apps.get_model("token_blacklist", "BlacklistedToken").objects.get_or_create(token=token)
+    return HttpResponse()
+
+
 def serve():
     from django.contrib.staticfiles.handlers import StaticFilesHandler
     from django.core.servers import basehttp
 
+    sys.modules["__main__"].urlpatterns.append(path("end-sessions", end_sessions))
     # Otherwise each response on a reused connection waits 40 ms for an acknowledgment.
     basehttp.WSGIRequestHandler.disable_nagle_algorithm = True
     host, port = sys.argv[1].split(":")

@@ -9,7 +9,7 @@
 //   `{ goto: path }`, `{ fill: selector, value }`, `{ click: selector }`, `{ wait: selector }` or
 //   `{ expect: expression }`. The expression must give `true`, or else the reason. `$ID` in it is the write's id.
 // - `laterSeconds`: the pause before the later agent. Default: one lifetime. It is less if an idle session expires.
-// - `rotates` and `isPortable`: both default to true.
+// - `rotates`, `isPortable` and `slides` (it can end idle sessions): all default to true.
 
 import { readdirSync } from 'node:fs';
 import { startCluster } from '../../support/cluster.mjs';
@@ -23,7 +23,7 @@ const APPS = readdirSync(new URL('../sites', import.meta.url))
 
 async function loadApp(name) {
   const { default: app } = await import(`../sites/${name}.mjs`);
-  return { name, laterSeconds: app.lifetime, rotates: true, isPortable: true, ...app };
+  return { name, laterSeconds: app.lifetime, rotates: true, isPortable: true, slides: true, ...app };
 }
 
 function refuse(message) {
@@ -61,15 +61,19 @@ export function remarksOf(label, { error, code, visits, warnings, stderr }) {
   ];
 }
 
+/** Loads and installs the chosen applications. */
+export async function chosenApps(defaults = APPS) {
+  const apps = await Promise.all(chosen('ONLY', APPS, defaults).map(loadApp));
+  new Set(apps.flatMap((app) => app.needs)).forEach((set) => install(set));
+  return apps;
+}
+
 /**
  * Starts the chosen applications, one at a time, and calls `test` for each with each chosen package. With `isParallel`,
  * the packages run at the same time, each with its own copy of the application.
  */
-export async function forEachApp({ defaults = APPS, agentCount, isParallel = false }, test) {
-  const [names, packages] = [chosen('ONLY', APPS, defaults), chosen('PACKAGES', PACKAGES)];
-  const apps = await Promise.all(names.map(loadApp));
-  new Set(apps.flatMap((app) => app.needs)).forEach((set) => install(set));
-
+export async function forEachApp({ defaults, agentCount, isParallel = false }, test) {
+  const [packages, apps] = [chosen('PACKAGES', PACKAGES), await chosenApps(defaults)];
   const cluster = await startCluster(1);
   const teamOf = (packageName) => Array.from({ length: agentCount }, () => new Agent(packageName, cluster.env));
   const teams = new Map(packages.map((packageName) => [packageName, teamOf(packageName)]));

@@ -40,9 +40,13 @@ export async function startProvider(site, { accessSeconds, client }) {
     rotateRefreshToken: true,
     routes: { authorization: '/authorize', token: '/oauth/token' },
     ttl: {
-      AccessToken: accessSeconds, Grant: HOUR, IdToken: HOUR, Interaction: HOUR, RefreshToken: HOUR, Session: HOUR,
+      AccessToken: accessSeconds, Grant: HOUR, IdToken: HOUR, Interaction: HOUR, Session: HOUR,
+      RefreshToken: site.idleSeconds ?? HOUR,
     },
   });
+  const grants = [];
+  provider.on('grant.saved', (grant) => grants.push(grant));
+  site.logOut = () => Promise.all(grants.map((grant) => grant.destroy()));
   const handle = provider.callback();
   server.on('request', (request, response) => {
     if (!request.url.startsWith('/interaction/')) return handle(request, response);

@@ -27,6 +27,7 @@ function main(connecting) {
   const read = async () => {
     const result = await attempt((client) => client.read());
     document.body.id = result === true ? 'logged-in' : 'logged-out';
+    document.querySelector('form').hidden = result === true;
     return result;
   };
   document.querySelector('form').onsubmit = async (event) => {
@@ -49,7 +50,7 @@ function main(connecting) {
 export function pageOf(connect, settings = {}, scripts = []) {
   return `<!doctype html><meta charset="utf-8"><title>Notes</title>
     ${scripts.map((script) => `<script src="/lib/${script}"></script>`).join('')}
-    <body><form>${FORM}</form>
+    <body><form hidden>${FORM}</form>
     <script>(${main})((${connect})(${JSON.stringify(settings)}))</script>`;
 }
 

@@ -20,9 +20,15 @@ export class Site {
   #endings = [];
   /** The origin of the application. */
   url;
+  /** Set by `health.mjs`: after so many seconds without use, the application must end a session. */
+  idleSeconds;
+  /** `reset` ends each connection, `503` refuses each request, and `api` only those of scripts. */
+  outage;
+  /** Set by the application: ends all its sessions, as an administrator would. */
+  logOut;
 
-  static async start(app) {
-    const site = new Site();
+  static async start(app, idleSeconds) {
+    const site = Object.assign(new Site(), { idleSeconds });
     site.resetCounts();
     try {
       await app.start(site);
@@ -54,9 +60,18 @@ export class Site {
 
   /** Makes a server listen on a free port, and returns the port. */
   async listen(server) {
+    const emit = server.emit.bind(server);
+    server.emit = (event, ...args) => (event === 'request' && this.#refuses(...args)) || emit(event, ...args);
     await once(server.listen(0, '127.0.0.1'), 'listening');
     this.#endings.push(() => server.close().closeAllConnections?.());
     return server.address().port;
+  }
+
+  #refuses(request, response) {
+    if (!this.outage || (this.outage === 'api' && request.headers['sec-fetch-dest'] !== 'empty')) return false;
+    if (this.outage === 'reset') request.socket.destroy();
+    else response.writeHead(503, { 'Content-Type': 'text/html' }).end('<h1>Service unavailable</h1>');
+    return true;
   }
 
   /** Starts the application's HTTP server, without a handler, and sets `url`. */
@@ -83,6 +98,14 @@ export class Site {
       return socket.destroy();
     });
     if (child.exitCode !== null) throw new Error(`${program} ended with ${child.exitCode}`);
+    if (!this.idleSeconds) return;
+    // A program needs a proxy to have an outage.
+    (await this.serve()).on('request', (request, response) => {
+      const { method, url: path, headers } = request;
+      const pass = (reply) => reply.pipe(response.writeHead(reply.statusCode, reply.rawHeaders));
+      const forward = http.request({ host: '127.0.0.1', port, method, path, headers, agent: false }, pass);
+      request.pipe(forward.on('error', () => response.destroy()));
+    });
   }
 
   async stop() {

@@ -10,6 +10,7 @@ import { throwWithSimilar } from '../files/similar.js';
 import { within } from '../files/within.js';
 import { siteAt } from '../sites.js';
 import { printable } from '../terminal.js';
+import { explanationsOf } from '../why.js';
 import type { LoginRequests } from './requests.js';
 import { fitting, historyView, listView, statusView } from './views.js';
 
@@ -17,6 +18,7 @@ import { fitting, historyView, listView, statusView } from './views.js';
 const CALL_LIMIT_MS = 50_000;
 const MAX_WAIT_SECONDS = 45;
 const MAX_ERROR_CHARACTERS = 2_000;
+const MAX_EXPLANATIONS = 5;
 const SILENT = 'The cluster has not answered within 50 seconds. A change may still be applied: call login_status.';
 
 const name = z.string().max(128).describe('The name of the login, as list_logins shows it');
@@ -68,10 +70,14 @@ export function registerTools(server: McpServer, psp: () => PSP, requests: Login
   }, handler(async ({ tag, site, health, ...page }) => listView(await psp().list({ tag, site, health }), page)));
 
   server.registerTool('login_status', {
-    description: 'Says for each site of a login whether it is logged in and why, and which agent has locked the login.',
+    description: 'Says for each site of a login whether it is logged in, and which agent has locked the login. ' +
+      '`why` tells when it last worked, what ended it, and the command with which the person fixes it.',
     inputSchema: z.strictObject({ name }),
     annotations: READS,
-  }, handler(async ({ name }) => statusView(await psp().status(name))));
+  }, handler(async ({ name }) => ({
+    ...statusView(await psp().status(name)),
+    why: (await explanationsOf(name)).slice(0, MAX_EXPLANATIONS).map(({ text, command }) => ({ text, command })),
+  })));
 
   server.registerTool('login_history', {
     description: 'Lists the versions of a login: when and by which key each was written, which sites it changed, and ' +

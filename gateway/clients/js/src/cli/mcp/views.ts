@@ -37,14 +37,15 @@ export function listView(all: Summary[], page: { nameContains?: string; after?: 
 }
 
 /** The reason for a site's health, in words. */
-export function explain({ health, reason }: SiteHealth): string {
+export function explain({ health, reason, reported }: SiteHealth): string {
   if (health === 'needs_login') {
     if (reason === 'end' || reason === 'interrupted') return REASONS[reason];
     return REASONS.reported;
   }
   if (health === 'ends_soon') return 'its cookies and tokens expire within a day';
+  if (health === 'unknown' && reason === 'reported') return 'an agent may have been logged out';
   if (health === 'unknown') return 'there is no report, and no known end: open the site to find out';
-  return reason === 'reported' ? 'it was reported as working' : 'its cookies and tokens have not expired';
+  return reason === 'reported' ? `it was last seen working at ${reported}` : 'it has not expired yet, but is untried';
 }
 
 /** The sites of a login with the reason for their health, the most urgent first. */

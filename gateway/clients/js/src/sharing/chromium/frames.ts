@@ -25,6 +25,8 @@ export function newMark(): Cookie {
 }
 
 export class Frames {
+  /** The frames that `contextOf` has found to be whole tabs. */
+  readonly tabs = new Set<string>();
   readonly #cdp: Cdp;
   readonly #contexts = new Map<string, Promise<string | undefined>>();
 
@@ -46,7 +48,7 @@ export class Frames {
 
   /** The context of a tab, a frame or a worker; none if it is gone. */
   contextOf(frameId: string): Promise<string | undefined> {
-    if (this.#contexts.size >= MAX_FRAMES) this.#contexts.clear();
+    if (this.#contexts.size >= MAX_FRAMES) for (const known of [this.#contexts, this.tabs]) known.clear();
     if (!this.#contexts.has(frameId)) this.#contexts.set(frameId, this.#find(frameId).catch(ignore));
     return this.#contexts.get(frameId) as Promise<string | undefined>;
   }
@@ -71,6 +73,7 @@ export class Frames {
       this.#created(),
       this.#cdp.send('Target.getTargetInfo', { targetId: frameId }).catch(ignore) as Promise<{ targetInfo?: Target }>,
     ]);
+    if (own?.targetInfo?.type === 'page') this.tabs.add(frameId);
     const target = own?.targetInfo ?? (await this.#tabOf(frameId));
     return target && (created.find((id) => id === target.browserContextId) ?? DEFAULT_CONTEXT);
   }

@@ -9,6 +9,7 @@ import type { Adapter, Cdp, SiteRequest } from '../adapter.js';
 import type { Exchange, Reply } from '../follower.js';
 import type { Jar } from '../updates.js';
 import { Frames } from './frames.js';
+import { sightOf } from './sight.js';
 import { storageIn } from './storage.js';
 import { Tunnel } from './tunnel.js';
 
@@ -131,6 +132,7 @@ export class Network {
       setCookies: async (cookies) =>
         void (await bounded(cdp.send('Storage.setCookies', { ...inContext, cookies: cookies.map(toChromium) }))),
       storage: async (origins) => storageIn(cdp, await frames.documentsOf(id), origins),
+      sight: (tab) => sightOf(cdp, tab),
       widen: (domains) => {
         member.domains = domains;
         return this.#enable().catch(ignore);
@@ -180,7 +182,8 @@ export class Network {
     const isHeld = !isResponse && request.url.startsWith('http') && request.method !== 'OPTIONS';
     const context = isHeld ? await frames.contextOf(frameId) : undefined;
     const member = context === undefined ? undefined : this.#members.get(context);
-    if (member) member.handle(this.#exchange(paused, member));
+    const tab = paused.resourceType === 'Document' && frames.tabs.has(frameId) ? frameId : undefined;
+    if (member) member.handle(Object.assign(this.#exchange(paused, member), { tab }));
     else await this.#command('continueRequest', requestId);
   }
 
@@ -194,6 +197,7 @@ export class Network {
     const exchange: Exchange = {
       request,
       kind: resourceType === 'Document' ? 'document' : SCRIPT_TYPES.includes(resourceType) ? 'script' : 'other',
+      isRedirect: redirectedRequestId !== '',
       changesUser: this.#signIns.delete(redirectedRequestId),
       pass: (changed) => command('continueRequest', overrides(request, changed)),
       send: async (changed) => {
@@ -203,6 +207,7 @@ export class Network {
             .then((exists) => exists || resolve(undefined));
         });
         this.#sent.delete(requestId);
+        exchange.hasFailed = (response?.responseErrorReason ?? 'Aborted') !== 'Aborted';
         if (response?.responseErrorReason !== undefined) await command('continueRequest');
         if (!response || response.responseErrorReason !== undefined) return undefined;
         const reply = this.#reply(response, abort);

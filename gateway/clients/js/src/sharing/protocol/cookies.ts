@@ -28,6 +28,10 @@ export interface Observation {
   /** The site has turned the request down, so a new cookie is that of a visitor. */
   isRefusal: boolean;
   changesUser: boolean;
+  /** It has had no turn, and so no cookie that is known to rotate. */
+  isCasual?: boolean;
+  /** Its response has only prolonged cookies. */
+  isMinor?: boolean;
 }
 
 /** Cookies that replace those in some places. */
@@ -40,6 +44,8 @@ export const familyName = ({ name }: Cookie) => name.replace(/([._-]+|C)\d{1,2}$
 const familyKey = (cookie: Cookie) => cookieKey({ ...cookie, name: familyName(cookie) });
 const signature = (family: Cookie[] = []) =>
   family.filter(isLive).map(({ name, value }) => `${name}=${value}`).sort().join('; ');
+
+const isRefreshFamily = (family: Cookie[]) => family.some((it) => isRefreshName(familyName(it)));
 
 export function isFollowed(cookie: Cookie): boolean {
   const isNamed = (SESSION_NAME.test(cookie.name) || isTokenName(cookie.name)) && isOpaque(cookie.value);
@@ -65,7 +71,11 @@ function changeOf(old: Cookie[], cookies: Cookie[]): Change {
 export class Cookies {
   /** A cookie of each family that was seen to rotate on an ordinary request. */
   readonly rotating = new Map<string, Cookie>();
+  /** The names that the user has given as rotating. */
+  named: string[] = [];
   readonly #copy: WorkingCopy;
+  /** Families that a test has changed. */
+  readonly #dropped = new Set<string>();
   /** The kinds of requests that each family has been tried with. */
   readonly #tried = new Map<string, Set<string>>();
   readonly #skipped = new Set<string>();
@@ -139,6 +149,16 @@ export class Cookies {
     }
   }
 
+  /** Stops following what a test has changed, as by a mock. No response may be on its way, or unsaved. */
+  dropChanged(jar: Cookie[]): void {
+    const [present, base] = [familiesOf(jar), this.#in(this.#copy.base.cookies)];
+    for (const [key, family] of this.#followed()) {
+      if (signature(present.get(key)) === signature(base.get(key))) continue;
+      if (this.#rotates(key, family) || isRefreshFamily(family)) this.#copy.own.add(this.#siteOf(family));
+      else this.#dropped.add(key);
+    }
+  }
+
   /** The cookies to put into the browser. One that a page has removed, or set at a sign-in, stays as it is. */
   pull(jar: Cookie[]): Cookie[] {
     const [present, base, stored] = [familiesOf(jar), this.#in(this.#copy.base.cookies), this.#stored];
@@ -161,6 +181,8 @@ export class Cookies {
     const [present, base, stored] = [familiesOf(jar), this.#in(copy.base.cookies), this.#stored];
     const followed = this.#followed();
     const [rotated, longer] = [new Set<string>(), new Set<string>()];
+    const isRefresh = !isOrdinary || [...followed].some(([key, family]) =>
+      isRefreshFamily(family) && signature(present.get(key)) !== signature(base.get(key)));
     for (const key of new Set(observations.flatMap(({ carried }) => [...carried.keys()]))) {
       const [family, own = []] = [followed.get(key), present.get(key)];
       if (!family || copy.isIn(copy.superseded, this.#siteOf(family))) continue;
@@ -177,7 +199,7 @@ export class Cookies {
         copy.overtaken.add(site);
       } else if (own.length === 0 || (isRefused && this.#needOf(key, family, 'other') !== 'rotating')) {
         this.#overridden.add(key);
-      } else {
+      } else if (!copy.isIsolated || (seen.some((it) => !it.isCasual) && (isRefresh || this.#rotates(key, family)))) {
         rotated.add(key);
         this.#overridden.delete(key);
         if (isOrdinary && newest !== '' && !this.rotating.has(key)) this.rotating.set(key, own[0] as Cookie);
@@ -186,6 +208,7 @@ export class Cookies {
     // A rotation can bring back a cookie that had expired before the login was loaded.
     const sites = [...rotated].map((key) => this.#siteOf(present.get(key) ?? []));
     const added = [...present].filter(([key, family]) => !followed.has(key) && sites.includes(this.#siteOf(family)) &&
+      (!copy.isIsolated || (isRefresh && !this.#dropped.has(key))) &&
       family.some(({ name }) => /token|access|refresh|sess/i.test(name)));
     const keys = [...rotated, ...longer, ...added.map(([key]) => key)]
       .filter((key) => !copy.isIn(copy.own, this.#siteOf(present.get(key) ?? [])));
@@ -215,10 +238,12 @@ export class Cookies {
   /** The families of the login, except at sites where the work has one of its own. */
   #followed(): Families {
     const copy = this.#copy;
-    if (copy.superseded.size + copy.own.size === 0) return new Map([...this.#in(copy.base.cookies), ...this.#stored]);
+    if (copy.superseded.size + copy.own.size + this.#dropped.size === 0) {
+      return new Map([...this.#in(copy.base.cookies), ...this.#stored]);
+    }
     const stored = [...this.#stored].filter(([, family]) => !copy.isIn(copy.superseded, this.#siteOf(family)));
     const all = [...this.#in(copy.base.cookies), ...stored];
-    return new Map(all.filter(([, family]) => !copy.isIn(copy.own, this.#siteOf(family))));
+    return new Map(all.filter(([key, family]) => !this.#dropped.has(key) && !copy.isIn(copy.own, this.#siteOf(family))));
   }
 
   #at(url: string): [string, Cookie[]][] {
@@ -235,10 +260,15 @@ export class Cookies {
     }).map(([key]) => key);
   }
 
+  #rotates(key: string, family: Cookie[]): boolean {
+    const names = [...this.named, ...this.#copy.sites.status(this.#siteOf(family)).rotating];
+    return this.rotating.has(key) || family.some((it) => names.includes(familyName(it)) || names.includes(it.name));
+  }
+
   #needOf(key: string, family: Cookie[], kind: string): Need | undefined {
     const [site, name] = [this.#siteOf(family), familyName(family[0] as Cookie)];
-    const { rotating, steady } = this.#copy.sites.status(site);
-    if (this.rotating.has(key) || rotating.includes(name)) return 'rotating';
+    const { steady } = this.#copy.sites.status(site);
+    if (this.#rotates(key, family)) return 'rotating';
     if (this.#copy.isIn(this.#copy.superseded, site)) return undefined;
     if (signature(family).length >= LARGE_BYTES || (isRefreshName(name) && kind !== 'other')) return 'large';
     const isKnown = steady.includes(name) || this.#skipped.has(key) || this.#tried.get(key)?.has(kind);

@@ -40,6 +40,10 @@ export class WorkingCopy {
   readonly doubtful = new Set<string>();
   /** Sites that have refused a cookie which another agent had replaced. The same holds for them. */
   readonly overtaken = new Set<string>();
+  /** Sites that have logged the context out. Its state there is a guest's. */
+  readonly ended = new Set<string>();
+  /** Set while a test runs. Only what the site does to the stored credentials is then a rotation. */
+  isIsolated = false;
   /** The generation of each site's newest response that the context's pages have got. */
   readonly shown = new Map<string, number>();
   /** The sites of hosts, as the server names them. */
@@ -134,7 +138,7 @@ export class WorkingCopy {
   /** Notes that the context has these sites as they are stored, or all. */
   restored(only?: string[]): void {
     const { state, version, sites } = this.stored;
-    const sets = [this.superseded, this.own, this.signedIn, this.granted, this.doubtful, this.overtaken];
+    const sets = [this.superseded, this.own, this.signedIn, this.granted, this.doubtful, this.overtaken, this.ended];
     if (!only) for (const set of [...sets, this.shown, this.#followed]) set.clear();
     for (const site of only ?? sites.names) {
       for (const set of sets) set.delete(site);

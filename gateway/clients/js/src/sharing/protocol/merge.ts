@@ -67,6 +67,7 @@ export function merge(site: string, state: StorageState, circumstances: Circumst
     return { kind: 'doubtful' };
   }
   if (!isChecked && losesLogin(base, ours)) return { kind: 'logout' };
+  if (copy.isIn(copy.ended, site) && !copy.isIn(copy.signedIn, site)) return { kind: 'none' };
   const entries = changed.flatMap((place) => own.get(place) ?? []);
   const hasSpent = [...own.values()].some((entry) => tokens.isOutdated(entry));
   // Credentials that no shared rotation explains. Without a sign-in, access tokens and added cookies are mere changes.

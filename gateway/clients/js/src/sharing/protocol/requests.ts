@@ -83,10 +83,15 @@ export function purposeOf(request: SiteRequest, patterns: string[]): Purpose {
   return { fields, changesUser, isSilent: redeemsCode && !isByPerson, mayRefresh, onlyRefreshes, pattern };
 }
 
-/** Whether a response sends the browser to a page for signing in. */
+/** Whether a URL, which may be relative, is that of a page for signing in. */
+export function isSignInPage(url: string): boolean {
+  const path = url.replace(/^\w+:\/\/[^/]*|\?.*/gs, '');
+  return SIGN_IN.test(path) || /\/authorize$/.test(path) || /[?&](response_type|SAMLRequest)=/.test(url);
+}
+
+/** Whether a response sends the browser to such a page. */
 export function leadsToSignIn({ status, headers }: SiteResponse): boolean {
-  const target = (headers.location ?? '').replace(/^\w+:\/\/[^/]*|\?.*/gs, '');
-  return status >= 300 && status < 400 && (SIGN_IN.test(target) || /\/authorize$/.test(target));
+  return status >= 300 && status < 400 && isSignInPage(headers.location ?? '');
 }
 
 /** Whether the browser would take a request's body to another origin. */

@@ -5,7 +5,7 @@
 
 import type { StorageState } from '../../types.js';
 import {
-  type Field, entryCredentials, entryFields, isCredential, isOpaque, isRefreshToken, isTokenName,
+  type Field, entryCredentials, entryFields, isCredential, isOpaque, isRefreshToken, isTokenName, stateFields,
 } from '../credentials.js';
 import type { SiteRequest } from '../adapter.js';
 import { type Entries, type Entry, differingPlaces, entriesOf, hostOf } from '../states.js';
@@ -265,6 +265,11 @@ export class Tokens {
     return this.#issued.has(value) || this.#earlier.has(value) || this.#lineOf(value) !== undefined;
   }
 
+  /** Whether a token is known to belong to the stored login. */
+  isOfLogin(value: string): boolean {
+    return this.#placeOf(value) !== undefined || this.isIssued(value) || value === this.#fresh;
+  }
+
   #isReplaced(value: string): boolean {
     const line = this.#lineOf(value);
     return line !== undefined && line.newest !== value;
@@ -304,6 +309,11 @@ export class Tokens {
     const copy = this.#copy;
     if (!token) return copy.isIn(copy.own, holder);
     if (this.#placeOf(token.value) || this.#lineOf(token.value)) return false;
+    if (copy.isIsolated && token.value !== this.#fresh) {
+      const fields = stateFields({ ...copy.part(copy.base, holder), cookies: [] });
+      const mayHide = fields.some((it) => !isCredential(it) && it.value.length >= token.value.length);
+      if (!mayHide || fields.some(isRefreshToken)) return true;
+    }
     // Otherwise it is taken for a token that the stored login hides.
     return [holder, site].some((it) => copy.isIn(copy.signedIn, it) || copy.isIn(copy.granted, it));
   }

@@ -11,10 +11,11 @@ UNSAVED = "the stored login lacks the newest answer to a refresh, so its token i
 FAILED_TWICE = "the refresh callback has failed again, so its token may be spent. The next call tries once more"
 LOGIN_SPENT = "the new state has credentials that an earlier refresh has spent, so it was not saved"
 _MAX_CAUSES = 8
+_LOG_IN = "Pass `login` for this site, or log in and save the session again."
 _ADVICE = {
-    MISSING: "If it was deleted, `undelete` it before a new login takes its name. "
-    "After a logged-out save, `rollback` to `last-good`. Otherwise: ",
-    UNSAVED: "Open the site with `use`. Or: ",
+    MISSING: f"{_LOG_IN} If it was deleted, `undelete` it before a new login takes its name. "
+    "After a logged-out save, `rollback` to `last-good`.",
+    UNSAVED: f"Open the site with `use`. Or: {_LOG_IN}",
 }
 
 
@@ -30,6 +31,6 @@ def is_unsent(error: BaseException | None) -> bool:
 
 
 def not_logged_in(name: str, site: str | None, reason: str) -> NotLoggedInError:
-    advice = _ADVICE.get(reason, "") + "Pass `login` for this site, or log in and save the session again."
+    advice = _ADVICE.get(reason, _LOG_IN)
     where = f" to {site}" if site else ""
     return NotLoggedInError(f'Session "{name}" is not logged in{where}: {reason}. {advice}', code="needs_login")
