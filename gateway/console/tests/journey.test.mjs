@@ -48,7 +48,7 @@ async function reveal(page, answers) {
   await button(page, 'Show the value of sid').click();
   await sees(page, GOOD);
   await follow(page, 'Audit log');
-  await row(page, 'session.reveal').waitFor();
+  await row(page, 'viewed a cookie value of the login shop').waitFor();
 }
 
 async function makeAndRevokeKey(page) {
@@ -119,7 +119,7 @@ test("the tenant's pages go on when a node dies, and the operator's show it", as
   await follow(page, 'Logins');
   await importFile(page);
   await report(agent, 'shop', 'ok');
-  await row(page, 'shop', 'Logged in').waitFor();
+  await row(page, 'shop', 'Not expired').waitFor();
 
   await sees(page, /^Live$/);
   const killed = streaming;

@@ -30,7 +30,7 @@ test('both consoles name a region that is away, and go on without it', RARE, asy
   const page = await open(t, { key });
   await sees(page, 'A region is away: ap');
   await page.goto(`/console/logins/${id}`);
-  await sees(page, 'Logged in to shop.example');
+  await sees(page, 'Seen working at shop.example');
   await follow(page, 'Logins');
   await row(page, 'near').waitFor();
   await sees(page, 'This list is incomplete');

@@ -11,8 +11,10 @@ const { checkFile } = await load('tenant/logins/check-file.ts');
 const { isCapReached } = await load('tenant/billing/cap.ts');
 const { shellWord } = await load('ui/copy.tsx');
 const { parseMoney } = await load('ui/format.ts');
-const { pastedKey } = await load('ui/wording.ts');
+const { forPeople, pastedKey } = await load('ui/wording.ts');
 const { nameOfFile } = await load('tenant/logins/names.ts');
+const { sentenceOf } = await load('tenant/audit/sentences.ts');
+const { addressesOf } = await load('tenant/login/explanation.ts');
 
 const origin = 'https://shop.example';
 const cookie = { name: 'sid', value: '1', domain: 'shop.example' };
@@ -82,4 +84,40 @@ test('a key is taken out of a paste', () => {
 
 test('a file proposes a readable name, or none', () => {
   assert.deepEqual(['Müller Shop (1).json', '日本.json', 'a.eu.txt'].map(nameOfFile), ['Muller-Shop-1', '', 'a.eu']);
+});
+
+test('the address of a login is that of its credential, or else a subdomain', () => {
+  const first = (cookies) =>
+    addressesOf(Object.entries(cookies).map(([name, location]) => ({ site: 'shop.example', name, location })))[0];
+  assert.equal(first({ _ga: 'shop.example/', u: 'staging.shop.example/app' }), 'staging.shop.example');
+  assert.equal(first({ edge: 'cdn.shop.example/', sid: 'shop.example/' }), 'shop.example');
+});
+
+test("an older node's error loses the operator's command", () => {
+  for (const text of [
+    'The operator raises `burst` with `pspd tenant set NAME` and `--plan` or `--limits`',
+    'The operator ends the suspension with `pspd tenant set NAME --suspended false`',
+    "The operator sets it with `gateway.requests_per_address` in the node's configuration",
+    'upgrade all nodes, then run `pspd cluster upgrade`; nothing was changed',
+  ])
+    assert.doesNotMatch(forPeople(text), /`/);
+});
+
+test('rare, failed and unknown audit records are sentences', () => {
+  const [key, gone, id] = ['a'.repeat(16), 'b'.repeat(16), crypto.randomUUID()];
+  for (const [what, on, expected, by = `key ${key}`] of [
+    ['key.revoke', gone, 'The key “ci” revoked the key bbbbbbbb.'],
+    ['key.revoke failed', `unavailable: ${key}`, 'Failed (unavailable): The key “ci” revoked the key “ci”.'],
+    ['session.erase failed', `outcome_unknown: ${id}`, `May have failed: The key “ci” erased the login ${id}.`],
+    ['session.delete', `${id} at 2026-11-03T10:20:30.000Z`, `deleted the login ${id} on 2026-11-03 at 10:20 UTC.`],
+    ['session.counted', '7 session.delete, 1 lock.break', 'deleted 7 more logins and broke the lock of 1 more login.'],
+    ['denied', 'forbidden, 30 times', 'Other keys made 30 refused calls without permission.', 'other keys'],
+    ['key.make', `${gone}, "owner", single sign-on`, 'ada signed in with single sign-on.', 'single sign-on of ada'],
+    ['tenant.change', 'member a, "reader", "owner"', 'gave a, "reader" the role owner.'],
+    ['tenant.change', 'colour red', 'changed the tenant: colour red.'],
+    ['pool.make', 'qa', 'The key “ci” did “pool.make” on qa.'],
+  ]) {
+    const { text, login = '', end } = sentenceOf({ by, what, on }, new Map([[key, 'ci']]));
+    assert.equal((text + login + end).slice(-expected.length), expected);
+  }
 });

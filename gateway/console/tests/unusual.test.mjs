@@ -268,7 +268,7 @@ scenario('the pages follow an unusable login whose other site still works', asyn
   await row(overview, 'shop', 'Site removed').waitFor();
   await button(page, 'Restore last good version').click();
   await page.getByRole('dialog').locator('[type=submit]').click();
-  await sees(page, /logged in to .*shop.example/i);
+  await sees(page, /at shop.example (worked|has not expired)/);
   await sees(overview, 'No login needs a person');
 });
 
@@ -281,7 +281,7 @@ scenario('a login names the revoked key of its agent', async ({ page, api }) => 
   await row(page, 'nightly', 'Revoked').waitFor();
   assert.equal(await row(page, 'Revoked').count(), 1);
   await follow(page, 'Audit log');
-  await row(page, 'key.revoke', 'nightly').waitFor();
+  await row(page, 'revoked the key “nightly”').waitFor();
 });
 
 scenario('a deleted login keeps its heading', async ({ page }) => {

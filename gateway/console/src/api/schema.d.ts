@@ -2736,11 +2736,15 @@ export interface components {
         };
         ReplicationMode: "none" | "geo" | "geo-sync";
         ReportInput: {
+            agent?: string | null;
+            cause?: string | null;
+            inferred?: boolean;
             site: string;
             status: components["schemas"]["ReportedStatus"];
+            url?: string | null;
             version?: string | null;
         };
-        ReportedStatus: "ok" | "needs_login";
+        ReportedStatus: "ok" | "needs_login" | "unknown";
         Restored: {
             restored: number;
         };
@@ -2928,6 +2932,15 @@ export interface components {
             region?: string | null;
             shards: number;
         };
+        Sighting: {
+            agent?: string;
+            cause?: string;
+            inferred: boolean;
+            key?: string;
+            status: components["schemas"]["ReportedStatus"];
+            time: string;
+            url?: string;
+        };
         SignInInput: {
             code?: string | null;
             error?: string | null;
@@ -2953,6 +2966,7 @@ export interface components {
             generation: number;
             group: string[];
             health: string;
+            hosts?: components["schemas"]["SiteHost"][];
             isLastGood: boolean;
             reason: string;
             refresh: string[];
@@ -2962,11 +2976,16 @@ export interface components {
             savedGeneration: number;
             steady?: string[];
             stored: boolean;
+            worked?: string;
         };
         SiteChanges: {
             added: components["schemas"]["ChangedEntry"][];
             changed: components["schemas"]["ChangedEntry"][];
             removed: components["schemas"]["ChangedEntry"][];
+        };
+        SiteCheck: {
+            until?: string;
+            url: string;
         };
         SiteEntry: {
             kind: string;
@@ -2974,7 +2993,15 @@ export interface components {
             name: string;
             site: string;
         };
+        SiteHost: {
+            check?: components["schemas"]["SiteCheck"];
+            failed?: components["schemas"]["Sighting"];
+            failing: boolean;
+            host?: string;
+            worked?: components["schemas"]["Sighting"];
+        };
         SiteInput: {
+            check?: components["schemas"]["SiteCheck"] | null;
             group?: string[] | null;
             refresh?: string[] | null;
             rotating?: string[] | null;

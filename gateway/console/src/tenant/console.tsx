@@ -1,6 +1,7 @@
 import { RouterProvider } from '@tanstack/react-router';
 import { useState } from 'react';
 import { createConsoleRouter } from '../shell/router';
+import { AuditPage } from './audit/page';
 import { InvoicePage } from './billing/invoice';
 import { SettingsPage } from './billing/settings';
 import { SlaPage } from './billing/sla';
@@ -11,7 +12,6 @@ import { LoginsPage } from './logins/page';
 import { OverviewPage } from './overview/page';
 import { InvitationPage } from './sign-in/invitation';
 import { SignInPage, SsoPage } from './sign-in/page';
-import { AuditPage } from './team/audit';
 import { KeysPage } from './team/keys';
 import { MembersPage } from './team/members';
 import { WebhookPage } from './team/webhook';

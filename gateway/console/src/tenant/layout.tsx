@@ -4,6 +4,7 @@ import { api } from '../api/client';
 import { Shell, type NavGroup } from '../shell/shell';
 import { Welcome } from '../shell/sign-in';
 import { Empty, ErrorNotice, Loading, Notice, Page } from '../ui';
+import { RefusalNotices } from './billing/refusals';
 import { CallerContext, callerId, scopeOf, useCaller, usePermissions } from './caller';
 import { useSignIn } from './queries';
 import { SecretHost } from './secret';
@@ -81,6 +82,7 @@ function SignedIn() {
           Its logins, lists, billing and new keys may be unavailable until it returns. This page keeps trying.
         </Notice>
       )}
+      {may.seeTenant && <RefusalNotices />}
       {refused ? (
         <Page title={refused.label}>
           <Empty title="Not allowed">

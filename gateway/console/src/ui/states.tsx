@@ -125,7 +125,7 @@ export function Loaded<Data>({ query, children }: LoadedProps<Data>) {
     <>
       {error && (
         <Notice tone="warn" title="This may be out of date" action={<RetryButton retry={refetch} />}>
-          {error.message}
+          <Message text={error.message} />
         </Notice>
       )}
       {children(data)}

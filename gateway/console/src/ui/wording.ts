@@ -6,6 +6,9 @@ const PHRASES: [RegExp, string][] = [
   [/Wait for Retry-After/, 'Wait a moment'],
   [/; send a session as/, '; choose a login as'],
   [/\b(the) body\b/gi, '$1 file'],
+  // During an upgrade, nodes of 0.10.0 still give a customer the operator's commands.
+  [/The operator (raises|ends|sets) .* with `(pspd |gateway\.).*/, 'Ask the operator of the service to change that'],
+  [/upgrade all nodes, then run `pspd cluster upgrade`/, 'retry when its operator has completed the upgrade'],
 ];
 
 /** A text of the server, with pages in place of routes. A request's body is, for a person, an imported file. */

@@ -28,19 +28,15 @@ export function CostStat() {
   );
 }
 
-/** Warns when the spending cap refuses logins, or is expected to. */
+/** Warns when the spending cap is expected to refuse logins later in the month. */
 export function CapNotice() {
   const invoice = useInvoice(thisMonth()).data;
   const cap = invoice?.spendingCapMicroDollars;
   // The cap never refuses a login that costs nothing.
   if (!invoice || cap == null || invoice.pricing.model === 'included') return null;
-  const isReached = isCapReached(invoice);
-  if (!isReached && (invoice.forecast?.totalMicroDollars ?? 0) <= cap) return null;
+  if (isCapReached(invoice) || (invoice.forecast?.totalMicroDollars ?? 0) <= cap) return null;
   return (
-    <Notice
-      tone={isReached ? 'bad' : 'warn'}
-      title={`The spending cap of ${money(cap, { exact: true })} ${isReached ? 'is reached' : 'is below the forecast'}`}
-    >
+    <Notice tone="warn" title={`The spending cap of ${money(cap, { exact: true })} is below the forecast`}>
       At the cap, new logins are refused until the month ends or an owner <Link to="/settings">raises it</Link>.
     </Notice>
   );

@@ -1,10 +1,8 @@
-import { useQuery } from '@tanstack/react-query';
-import { api, data } from '../../api/client';
 import { useSearchParams } from '../../shell/router';
 import { Badge, Button, firstFew, Loaded, Table, Time } from '../../ui';
 import { usePermissions } from '../caller';
 import { keyLabel } from './activity';
-import { useVersions, type Login } from './queries';
+import { useChanges, useVersions, type Login } from './queries';
 import type { Rollback } from './rollback';
 
 const CHANGES = [
@@ -14,12 +12,7 @@ const CHANGES = [
 ] as const;
 
 function Changes({ id, version }: { id: string; version: string }) {
-  const query = useQuery({
-    queryKey: ['changes', id, version],
-    queryFn: () =>
-      data(api.GET('/api/v2/sessions/{id}/revisions/{version}/changes', { params: { path: { id, version } } })),
-    refetchInterval: false,
-  });
+  const query = useChanges(id, version);
   return (
     <Loaded query={query}>
       {({ sites, since, skipsVersions, truncated }) => (

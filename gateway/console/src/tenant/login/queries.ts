@@ -44,6 +44,16 @@ export const useVersions = (id: string) =>
     select: ({ current, revisions }) => (current ? [current, ...revisions] : revisions),
   });
 
+/** The entries that a version has changed. Without a version, nothing is fetched. */
+export const useChanges = (id: string, version = '') =>
+  useQuery({
+    queryKey: ['changes', id, version],
+    queryFn: () =>
+      data(api.GET('/api/v2/sessions/{id}/revisions/{version}/changes', { params: { path: { id, version } } })),
+    enabled: !!version,
+    refetchInterval: false,
+  });
+
 /** The keys that have used a login. It also answers for one that is expired, or can be undeleted. */
 export const useActivity = (reference: string) =>
   useQuery({

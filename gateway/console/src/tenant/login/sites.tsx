@@ -7,47 +7,12 @@ import { HealthBadge, HEALTHS, mostUrgent } from '../logins/health';
 /** Whether a site is only remembered, as after a save that has removed it. */
 export const isAbsent = ({ stored, health }: Schema<'Site'>) => !stored && health === 'unknown';
 
-/** Says in a sentence why a site has its health. */
-export function Reason({ site: { health, reason, ends, reported, stored } }: { site: Schema<'Site'> }) {
-  const when = reported && (
-    <>
-      {' '}
-      <Time at={reported} />
-    </>
-  );
-  if (reason === 'interrupted') return 'An agent stopped in the middle of a refresh, so the token may be spent.';
-  if (health === 'needs_login')
-    return reason === 'end' ? (
-      <>
-        Its credentials ended <Time at={ends} />.
-      </>
-    ) : (
-      <>
-        An agent found it logged out, or saved a logout{when && ','}
-        {when}.
-      </>
-    );
-  if (health === 'ends_soon')
-    return (
-      <>
-        Its credentials end <Time at={ends} />.
-      </>
-    );
-  if (reason === 'reported')
-    return (
-      <>
-        An agent confirmed that it works{when && ','}
-        {when}.
-      </>
-    );
-  if (reason === 'end')
-    return (
-      <>
-        Its credentials end <Time at={ends} />. No agent has confirmed them yet.
-      </>
-    );
-  if (!stored) return 'The login has no cookies or storage of this site now.';
-  return 'No agent has reported on this state, and its end is not known.';
+/** Unlike a list, a login's own page knows whether a health comes from an agent's report. */
+function SiteBadge({ site }: { site: Schema<'Site'> }) {
+  if (isAbsent(site)) return <Badge>Not stored</Badge>;
+  if (site.reason === 'reported' && site.health === 'ok') return <Badge tone="ok">Seen working</Badge>;
+  if (site.reason === 'reported' && site.health === 'unknown') return <Badge tone="warn">May be logged out</Badge>;
+  return <HealthBadge healths={[site.health]} />;
 }
 
 /** A login's sites, the most urgent first. */
@@ -77,18 +42,15 @@ export function SiteTable({ sites }: { sites: Schema<'Sites'>['sites'] }) {
           title: 'Health',
           cell: (site) => (
             <div className="row">
-              {isAbsent(site) ? (
-                <Badge>Not stored</Badge>
-              ) : site.health === 'ok' && site.reason === 'reported' ? (
-                <Badge tone="ok">Logged in</Badge>
-              ) : (
-                <HealthBadge healths={[site.health]} />
-              )}
+              <SiteBadge site={site} />
               {site.refreshState === 'refreshing' && <Badge tone="info">Refreshing</Badge>}
             </div>
           ),
         },
-        { title: 'Why', cell: (site) => <Reason site={site} /> },
+        {
+          title: 'Last worked',
+          cell: ({ worked, health, reported }) => <Time at={worked ?? (health === 'ok' ? reported : null)} />,
+        },
         {
           title: 'Ends',
           cell: ({ ends, health, reason }) => <Time at={health === 'needs_login' && reason !== 'end' ? null : ends} />,

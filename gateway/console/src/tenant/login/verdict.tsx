@@ -1,22 +1,16 @@
 import { Link } from '@tanstack/react-router';
 import type { Schema } from '../../api/client';
-import { Button, CopyBlock, firstFew, Loading, Notice, shellWord, Time, useNow } from '../../ui';
+import { Button, CopyBlock, firstFew, Loading, Notice, Time, useNow, type Tone } from '../../ui';
 import { usePermissions } from '../caller';
-import { HEALTH, mostUrgent } from '../logins/health';
 import { useSearch } from '../logins/search';
 import { keyLabel } from './activity';
-import { useVersions, type Login } from './queries';
+import { addressesOf, explainLogin, type Explanation } from './explanation';
+import { useChanges, useVersions, type Login } from './queries';
 import type { Rollback } from './rollback';
-import { isAbsent, Reason } from './sites';
+import { isAbsent } from './sites';
 
 const MAX_SITES = 3;
 const EXPIRY_WARNING_MS = 86_400_000;
-
-/** The command that opens a window in which a person logs in. */
-export function loginCommand(name: string, site: string): string {
-  const endOfOptions = name.startsWith('-') || site.startsWith('-') ? '-- ' : '';
-  return `npx --no psp-edge login ${endOfOptions}${shellWord(name)} ${shellWord(site)}`;
-}
 
 interface VerdictProps {
   login: Login;
@@ -60,7 +54,11 @@ function WayBack({ login, sites, onRollback }: VerdictProps) {
   );
 }
 
-function Remedy({ name, sites }: { name?: string | null; sites: string[] }) {
+/** The commands that log in again. If none is needed, the one that checks the login. */
+function Remedy({ name, explanations }: { name?: string | null; explanations: Explanation[] }) {
+  const commands = [...new Set(explanations.flatMap(({ command }) => command ?? []))];
+  const logins = commands.filter((command) => command.includes(' psp-edge login '));
+  if (!commands.length || (!name && !logins.length)) return null;
   if (!name)
     return (
       <p>
@@ -73,23 +71,26 @@ function Remedy({ name, sites }: { name?: string | null; sites: string[] }) {
     );
   return (
     <div className="field">
-      <strong>Log in again from your computer</strong>
-      {sites.map((site) => (
-        <CopyBlock key={site} text={loginCommand(name, site)} />
+      <strong>{logins.length ? 'Log in again from your computer' : 'Check it from your computer'}</strong>
+      {(logins.length ? logins : commands).map((command) => (
+        <CopyBlock key={command} text={command} />
       ))}
       <small>
-        It opens a browser. It needs the npm package, <code>PSP_ENDPOINT={location.origin}</code> and a{' '}
-        <code>PSP_API_KEY</code> that may write.
+        It needs the npm package, <code>PSP_ENDPOINT={location.origin}</code> and a <code>PSP_API_KEY</code> that may
+        write.
       </small>
     </div>
   );
 }
 
-/** The sites that had worked and are gone, as far as the history has them, and whether lists show the loss. */
+/** The sites that had worked and are gone, their entries if the history has them, and whether lists show the loss. */
 function useLoss(login: Login, sites: VerdictProps['sites']) {
-  const lost = (useVersions(login.id).data ?? [])
+  const versions = useVersions(login.id);
+  const lost = (versions.data ?? [])
     .flatMap(({ goodFor = [] }) => goodFor)
     .filter((name) => !login.encrypted && (!sites[name] || isAbsent(sites[name])));
+  const removal = versions.data?.find(({ sitesChanged }) => sitesChanged?.some((name) => sites[name]?.stored !== true));
+  const changes = useChanges(login.id, removal?.version);
   const enabled = !!login.name && !login.encrypted && Object.values(sites).some(({ stored }) => !stored);
   const search = useSearch({ prefix: login.name ?? undefined, health: 'unusable' }, { enabled });
   const row = search.data?.logins.find(({ id }) => id === login.id);
@@ -97,65 +98,57 @@ function useLoss(login: Login, sites: VerdictProps['sites']) {
   const isOpen = !search.data || search.hasNextPage;
   return {
     lost,
+    removed: Object.entries(changes.data?.sites ?? {}).flatMap(([site, { removed }]) =>
+      sites[site]?.stored ? [] : removed.map((entry) => ({ ...entry, site })),
+    ),
     isListed: enabled && (row ? row.unusable === 'site_removed' : isOpen && lost.length > 0),
-    isLoading: search.isLoading && !search.isFetched,
+    isLoading: [search, versions, changes].some((query) => query.isLoading && !query.isFetched),
   };
 }
 
-/** Says whether agents are logged in, why not, and what to do. */
+/** Sums up the explanations, of which the first is the most urgent. */
+function headline(explanations: Explanation[], sites: VerdictProps['sites']): { tone: Tone; title: string } {
+  const health = explanations[0]?.health;
+  const deciding = explanations.filter((it) => it.health === health);
+  const reported = deciding.filter(
+    ({ site }) => sites[site]?.reason === 'reported' || sites[site]?.hosts?.some((host) => host.failing),
+  );
+  const places = (among: Explanation[]) => firstFew([...new Set(among.map(({ place }) => place))], MAX_SITES);
+  if (health === 'needs_login') return { tone: 'bad', title: `Not logged in to ${places(deciding)}` };
+  if (health === 'ends_soon') return { tone: 'warn', title: `The login to ${places(deciding)} ends soon` };
+  if (!reported.length) return { tone: 'neutral', title: 'Stored, but not confirmed' };
+  if (health === 'ok') return { tone: 'ok', title: `Seen working at ${places(reported)}` };
+  return { tone: 'warn', title: `May be logged out of ${places(reported)}` };
+}
+
+/** Says whether agents are logged in, why not, and what to do, in the words of `psp-edge why`. */
 export function Verdict({ login, sites, onRollback }: VerdictProps) {
   const now = useNow();
-  const health = mostUrgent(Object.values(sites).map((site) => site.health));
-  const deciding = Object.entries(sites).filter(([, site]) => site.health === health);
-  const shown = deciding.slice(0, MAX_SITES);
-  const names = firstFew(
-    deciding.map(([name]) => name),
-    MAX_SITES,
-  );
-  const confirmed = deciding.filter(([, site]) => site.reason === 'reported').map(([name]) => name);
-  const { lost, isListed, isLoading } = useLoss(login, sites);
+  const { lost, removed, isListed, isLoading } = useLoss(login, sites);
   if (isLoading) return <Loading />;
   const isEmpty = !login.encrypted && !login.entries.length && !Object.values(sites).some(({ stored }) => stored);
-  const isWiped = isEmpty || isListed || (!login.name && health === 'unknown' && lost.length > 0);
+  const isUnknown = Object.values(sites).every(({ health }) => health === 'unknown');
+  const isWiped = isEmpty || isListed || (!login.name && isUnknown && lost.length > 0);
   const loss = isEmpty ? 'nothing is stored' : `a save has removed ${lost.length ? firstFew(lost) : 'a site'}`;
-  const failing = health === 'needs_login' || health === 'ends_soon' ? shown.map(([name]) => name) : [];
-  const toLogIn = [...(isWiped ? lost : []), ...failing].slice(0, MAX_SITES);
-  const title = {
-    needs_login: `Not logged in to ${names}`,
-    ends_soon: `The login to ${names} ends soon`,
-    ok: confirmed.length ? `Logged in to ${firstFew(confirmed, MAX_SITES)}` : `Probably logged in to ${names}`,
-    unknown: 'Stored, but not checked yet',
-  }[health];
+  const name = login.name ?? (login.label || login.id);
+  const addresses = addressesOf([...login.entries, ...removed]);
+  const explanations = explainLogin({ name, sites, addresses, now }, isWiped ? lost : []);
+  const paragraphs = explanations.map(({ text }, index) => <p key={index}>{text}</p>);
+  const { tone, title } = headline(explanations, sites);
   return (
     <div className="stack verdict">
-      <Notice tone={isWiped ? 'bad' : HEALTH[health].tone} title={isWiped ? `Not logged in: ${loss}` : title}>
+      <Notice tone={isWiped ? 'bad' : tone} title={isWiped ? `Not logged in: ${loss}` : title}>
         <div className="stack">
-          {health !== 'unknown' && (
-            <div>
-              {shown.map(([name, site]) => (
-                <p key={name}>
-                  {(shown.length > 1 || isWiped) && `${name}: `}
-                  <Reason site={site} />
-                </p>
-              ))}
-            </div>
+          {paragraphs.slice(0, MAX_SITES)}
+          {paragraphs.length > MAX_SITES && (
+            <details>
+              <summary>{paragraphs.length - MAX_SITES} more</summary>
+              <div className="stack">{paragraphs.slice(MAX_SITES)}</div>
+            </details>
           )}
           {isEmpty && <p>This login has no cookies and no storage. Import a file, or save it from an agent.</p>}
           {isListed && <p>If the removal was intended, ignore it: its warning ends after a week.</p>}
-          {health === 'unknown' && !isWiped && (
-            <p>
-              No agent has reported on this version. The next <code>psp.use</code> with a <code>check</code> will.
-            </p>
-          )}
-          {health === 'unknown' && !isWiped && login.name && (
-            <div className="field">
-              <strong>See for yourself in a browser</strong>
-              <CopyBlock
-                text={`npx --no psp-edge open ${login.name.startsWith('-') ? '-- ' : ''}${shellWord(login.name)}`}
-              />
-            </div>
-          )}
-          {toLogIn.length > 0 && <Remedy name={login.name} sites={toLogIn} />}
+          <Remedy name={login.name} explanations={explanations.slice(0, MAX_SITES)} />
           <WayBack login={login} sites={sites} onRollback={onRollback} />
         </div>
       </Notice>

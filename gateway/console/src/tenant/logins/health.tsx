@@ -5,8 +5,8 @@ export const HEALTH = {
   needs_login: { label: 'Needs login', tone: 'bad' },
   ends_soon: { label: 'Ends soon', tone: 'warn' },
   // A cookie that has not ended is enough for `ok`, and a list does not say whether an agent has confirmed it.
-  ok: { label: 'Seems logged in', tone: 'ok' },
-  unknown: { label: 'Not checked', tone: 'neutral' },
+  ok: { label: 'Not expired', tone: 'info' },
+  unknown: { label: 'Not confirmed', tone: 'neutral' },
 } as const;
 
 /** The health of a site. */

@@ -1,7 +1,7 @@
 import { useSearchParams } from '../../shell/router';
 import { CopyBlock, Empty, Section, shellWord, Tabs } from '../../ui';
 import { useCaller, usePermissions } from '../caller';
-import { loginCommand } from '../login/verdict';
+import { loginCommand } from '../login/explanation';
 import { NewKeyButton } from '../team/new-key';
 
 const TOOLS = { curl: 'curl', hand: 'By hand', js: 'JavaScript', python: 'Python' };
@@ -11,7 +11,7 @@ function example(tool: string, name: string): { note: string; lines: string[] } 
     case 'hand':
       return {
         note: 'This opens a browser: log in, then close it. Install the npm package from gateway/clients/js first.',
-        lines: [loginCommand(name, 'https://example.com')],
+        lines: [loginCommand({ name }, 'https://example.com')],
       };
     case 'js':
       return {

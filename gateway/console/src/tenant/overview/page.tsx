@@ -9,7 +9,7 @@ import { ImportButton } from '../logins/import';
 import { Live } from '../logins/live';
 import { loginPath, nameOf, useSearch } from '../logins/search';
 import { IncompleteNotice, LoginTable } from '../logins/table';
-import { useTenant, useUsage } from '../queries';
+import { useUsage } from '../queries';
 import { FirstLogin } from './first-login';
 
 type Search = ReturnType<typeof useSearch>;
@@ -67,16 +67,6 @@ function Attention({ broken, ending }: { broken: Search; ending: Search }) {
   );
 }
 
-function LimitNotice({ stored }: { stored?: number }) {
-  const limit = useTenant().data?.limits.liveSessions;
-  if (limit == null || stored === undefined || stored < limit) return null;
-  return (
-    <Notice tone="bad" title={`The plan is full: ${count(stored)} of ${count(limit)} logins`}>
-      New logins are refused. Delete one, or ask the operator for higher <Link to="/settings">limits</Link>.
-    </Notice>
-  );
-}
-
 function RecentUse() {
   const usage = useUsage({ from: dayOf(Date.now() - 29 * DAY_MS), to: dayOf(Date.now()) });
   return (
@@ -115,7 +105,6 @@ export function OverviewPage() {
       }
     >
       {may.seeTenant && <CapNotice />}
-      {may.seeTenant && <LimitNotice stored={all.data?.total} />}
       {wasNew && first && (
         <Notice tone="ok" title="Your first login has arrived">
           <Link to={loginPath(first.id)}>Open {nameOf(first)}</Link>
