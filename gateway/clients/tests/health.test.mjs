@@ -30,9 +30,8 @@ const PAGES = {
 /** A shop with a login at each of some hosts. Without a session, `shop.refuse` responds. */
 async function loggedIn(t, hosts = ['app']) {
   const [name, warnings, sessions] = [`n${randomUUID()}`, [], new Map(hosts.map((host) => [host, randomUUID()]))];
-  const shop = { refuse: () => [302, { Location: '/login' }], paths: [] };
+  const shop = { refuse: () => [302, { Location: '/login' }] };
   const respond = ({ url, headers: { host, cookie } }, [path] = url.split('?')) => {
-    shop.paths.push(path);
     if (shop.isDown) return [503, {}, FORM];
     if (path === '/login') return [200, {}, FORM];
     if (cookie !== `sid=${sessions.get(host.split('.')[0])}`) return shop.refuse();
@@ -83,6 +82,7 @@ const REFUSALS = {
   'a form in the place of the page': () => [200, {}, FORM],
   'a redirect by a script': () => [200, {}, '<script>location = "/login"</script>'],
   'a 401 and a button': () => [401, {}, '<button>Sign in</button>'],
+  'a page that signs out after a 401': () => [401, {}, `${FORM}<script>fetch('/logout')</script>`],
   'a cleared cookie': () => [200, { 'Set-Cookie': 'sid=; Max-Age=0; Path=/' }, 'Welcome'],
   "a guest's cookie": () => [302, { 'Set-Cookie': `sid=${randomUUID()}; HttpOnly; Path=/`, Location: '/login' }],
 };
@@ -105,7 +105,7 @@ test('an outage, one refused page and other password forms raise no alarm', RARE
   // These need no known page to compare with.
   await visit('/admin');
   await visit('/login');
-  for (const path of ['/plain', '/admin', '/staff', '/password', '/sudo', '/connect-database', '/feed']) {
+  for (const path of ['/home', '/admin', '/staff', '/password', '/sudo', '/connect-database', '/feed']) {
     await visit(path);
     assert.equal(await health(), 'ok', path);
   }
@@ -140,7 +140,9 @@ test('a site that a page has emptied is reported, and one that a save removes is
 test('a failure on staging says nothing about production', RARE, async (t) => {
   const one = await loggedIn(t);
   await assert.rejects(one.visit('/home', { check, url: one.url('/home', 'staging') }), { code: 'needs_login' });
-  await one.visit('/home', { host: 'staging' });
+  await one.visit('/home');
+  one.shop.refuse = REFUSALS["a guest's cookie"];
+  for (let run = 0; run < 2; run++) await one.visit('/home', { host: 'staging' });
   assert.equal(await one.health(), 'ok');
 
   const { name, sessions, url, visit, run } = await loggedIn(t, ['app', 'staging']);
@@ -149,7 +151,8 @@ test('a failure on staging says nothing about production', RARE, async (t) => {
   assert.equal(await visit('/home', { then: check }), true);
   await visit('/home', { url: url('/home'), login: assert.fail });
   await assert.rejects(visit('/home', { url: url('/home', 'staging') }), { code: 'needs_login' });
-  await run(['why', name]).ends(0, /staging.shop.localhost needs a login.*\/\/staging.*app.shop.localhost has not fail/s);
+  await run(['why', name])
+    .ends(0, /staging.shop.localhost needs a login.*\/\/staging.*app.shop.localhost has not fail/s);
 });
 
 test('`check` stores a page and a selector that work, and its exit code tells the result', RARE, async (t) => {
@@ -161,6 +164,8 @@ test('`check` stores a page and a selector that work, and its exit code tells th
   assert.equal(await health(), 'ok');
   await run(['check', name, '--until', 'text=Orders']).ends(0, /works at/);
   assert.deepEqual((await psp.history(name))[0].goodFor, [SITE]);
+  await run(['check', name, '--url', url('/staff')]).ends(1);
+  assert.equal(await health(), 'ok');
   await psp.lock(name, () => run(['check', name]).ends(0, /skipped/));
   shop.isDown = true;
   await run(['check', name]).ends(4, /status 503/);

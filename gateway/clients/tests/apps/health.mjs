@@ -16,6 +16,8 @@ const OUTAGE_SECONDS = 60;
 /** The long time outlasts the outage. The short one is three times that of a round of `check`. */
 const IDLE_SECONDS = { long: 1_200, short: 60 };
 const IDLE_LIFETIMES = 5;
+/** One of ten applications may be `unknown` after its session has ended. None may be `ok`. */
+const MAX_DOUBTS = 1;
 
 const [parts, packages] = [chosen('PARTS', ['outage', 'logout', 'idle']), chosen('PACKAGES', PACKAGES)];
 const apps = (await chosenApps()).filter((app) => app.isPortable);
@@ -60,7 +62,10 @@ class Login {
     const works = await this.run('work');
     const isListed = (await psp.list({ health: 'needs_login' })).some(({ name }) => name === this.name);
     const [why] = (await command('why', this.name).output).split('\n');
-    this.note(isListed && !works, works ? 'the session has not ended' : why);
+    const isDoubt = !isListed && (await this.isAlarmed());
+    const doubts = [...rows.values()].filter((row) => row[this.column] === 'doubt').length;
+    this.note(!works && (isListed || (isDoubt && doubts < MAX_DOUBTS)), works ? 'the session has not ended' : why);
+    if (isDoubt) rows.get(this.app)[this.column] = 'doubt';
   }
 }
 

@@ -185,7 +185,7 @@ export class Agent {
       const attempt = async () => {
         const failed = await this.#try();
         if (failed && this.#parts.copy.doubtful.size > 0 && failed.reason.startsWith(REASONS.check)) {
-          // The site has failed a request, which says nothing about the login.
+          // The site has failed a refresh, which says nothing about the login.
           if (tries === 1) return 'again';
           const message = `Session "${api.name}" cannot be checked: ${REASONS.turnedAway}. Try again later.`;
           if (!settings.hasLogin) throw new PSPError(message, { code: 'site_failed' });
@@ -312,9 +312,7 @@ export class Agent {
 
   async #check(): Promise<string | undefined> {
     try {
-      const refusal = await this.#unlessFailed(() => this.#logins.check());
-      if (refusal !== undefined) this.health.excuse();
-      return refusal;
+      return await this.#unlessFailed(() => this.#logins.check());
     } catch (error) {
       // Outside Chromium, an exclusive agent may have the only cookie that still works.
       await (this.isExclusive ? this.checkpoint() : undefined)?.catch((failure: Error) => {

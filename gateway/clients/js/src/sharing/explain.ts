@@ -157,16 +157,18 @@ function explainSite(facts: LoginFacts, site: string, status: SiteFacts): Explan
       (it.host ? { ...about(it.host, `has not failed.${lastWorked([it])}`), health: 'ok' } : []))];
   }
 
+  // The server sees no site of a login that its client encrypts.
+  const isGone = !status.stored && !status.reported;
   const isSeen = health === 'ok' && reason === 'reported';
   const earlier = latest(hosts, 'failed');
-  const isOverwritten = (health === 'needs_login' && reason === 'reported') || (!status.stored && hosts.length > 0);
+  const isOverwritten = (health === 'needs_login' && reason === 'reported') || (isGone && hosts.length > 0);
   const undo = ' The history names the key of each save, and ' +
     `\`${program} rollback --to last-good ${argument(name)}\` undoes a mistaken one.`;
   const text = fromStatus(status, now) + lastWorked(hosts, isSeen ? status.reported : undefined) +
     (isOverwritten ? undo : '') +
     (earlier?.status === 'needs_login' ? ` Its last failure was ${when(earlier.time, now)}: ${causeOf(earlier)}.` : '');
   const address = addressOf(facts, site);
-  const needsPerson = !status.stored || (['needs_login', 'ends_soon'].includes(health) && reason !== 'interrupted');
+  const needsPerson = isGone || (['needs_login', 'ends_soon'].includes(health) && reason !== 'interrupted');
   const place = hosts.length > 1 ? site : address.replace(/^\w+:\/\/|(:\d+)?(\/.*)?$/g, '');
   return [{ ...about(place, text), health, command: needsPerson ? loginCommand(facts, address) : check }];
 }

@@ -6,7 +6,7 @@ import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import { debug, masked } from '../debug.js';
 import { PSPError, hasCode } from '../errors.js';
 import { ignore } from '../tabs.js';
-import { hasPortableKey, isCredential } from './credentials.js';
+import { hasPortableKey, isCredential, isCredentialCookie, isRefreshToken } from './credentials.js';
 import type { SiteRequest, SiteResponse } from './adapter.js';
 import type { Logins, Parts } from './logins.js';
 import { endpointOf } from './patterns.js';
@@ -19,7 +19,7 @@ import type { Queue } from './queue.js';
 import { ADVICE, REASONS, notSent, redacted } from './reasons.js';
 import type { Repairs } from './repairs.js';
 import { Rotations, type Served, endsTurns } from './rotations.js';
-import { hostOf } from './states.js';
+import { hostOf, partOf } from './states.js';
 import { Turns } from './turns.js';
 
 /** How long a turn waits for a response: to a refresh or a navigation, to any other request, and to a long poll. */
@@ -99,7 +99,9 @@ export class Follower {
         if (!updates.copy.isIsolated) return;
         await updates.alone(async () => {
           const jar = await updates.jar?.cookies().catch(ignore);
-          if (jar && this.#late === 0 && !this.rotations.hasUnsaved) updates.cookies.dropChanged(jar);
+          // With no response on its way or unsaved, any change is the test's own, as by a mock.
+          const isStill = this.#late === 0 && !this.rotations.hasUnsaved;
+          if (jar && isStill) updates.cookies.noteOwn(updates.copy.base.cookies, jar);
         });
       },
       hasUnsaved: () => this.rotations.hasUnsaved,
@@ -141,11 +143,16 @@ export class Follower {
 
   /** Ends an exchange, or leaves it for good if its page is replaced or closed. Throws if the agent cannot go on. */
   async handle(exchange: Exchange): Promise<void> {
-    const { api, updates: { copy, cookies, tokens } } = this.#parts;
+    const { api, updates: { copy, cookies, tokens, witness } } = this.#parts;
     const { request, kind } = exchange;
+    // A preflight has no credential. If it fails, its request never gets here.
+    if (request.method === 'OPTIONS') {
+      return witness.watches(request) ? (await this.#send(exchange))?.pass() : exchange.pass();
+    }
     const purpose = purposeOf(request, this.#logins.patterns);
     exchange.changesUser ||= purpose.changesUser;
     if (purpose.changesUser) {
+      witness.changingUser(request, purpose.signsIn);
       const urls = [request.url, request.headers.origin ?? request.headers.referer ?? request.url];
       copy.noteSignIn(urls.map((url) => copy.siteOf(hostOf(url))), purpose.isSilent);
     }
@@ -299,14 +306,19 @@ export class Follower {
     return { refresh, answer, sent, atMs: Date.now() };
   }
 
-  #witness({ request, purpose, token, holder }: Refresh, status: number, answer?: SiteAnswer): void {
-    const { witness } = this.#parts.updates;
-    if (!purpose.mayRefresh || !(token ?? purpose.onlyRefreshes)) return;
+  #witness({ request, purpose, token, site, holder }: Refresh, status: number, answer?: SiteAnswer): void {
+    const { copy, tokens, witness } = this.#parts.updates;
+    const isNamed = purpose.onlyRefreshes || (token && isRefreshToken(token));
+    if (!purpose.mayRefresh || !(isNamed || (token && tokens.isOfLogin(token.value)))) return;
     const fields = answer ? answerFields(answer) : [];
     // An access token at a URL such as `/feed/refresh` is refused whenever it has expired.
-    const isRefused = token && token.part !== 'headers' && [400, 401].includes(status);
-    const isDeclined = status === 401 || (token && (status === 403 || fields.some(({ path }) => /error/.test(path))));
-    if (token && fields.some(isCredential)) witness.refreshed(request, holder, 'served');
+    const isSpent = isNamed && token && token.part !== 'headers';
+    // Beside a session cookie, a token for another site may be that of a widget.
+    const isAside = site !== holder && partOf(copy.base, copy.within([holder])).cookies.some(isCredentialCookie);
+    const isRefused = isSpent && !isAside && [400, 401].includes(status);
+    const isDeclined = status === 401 ||
+      (isSpent && ([400, 403].includes(status) || fields.some(({ path }) => /error/.test(path))));
+    if (token && !isAside && fields.some(isCredential)) witness.refreshed(request, holder, 'served');
     else if (isRefused || isDeclined) witness.refreshed(request, holder, isRefused ? 'refused' : 'declined');
   }
 
@@ -317,9 +329,9 @@ export class Follower {
   }
 
   async #send(exchange: Exchange, changed?: SiteRequest): Promise<Reply | undefined> {
-    const [{ request }, { cookies, tokens, witness }] = [exchange, this.#parts.updates];
+    const [{ request }, { copy, cookies, tokens, witness }] = [exchange, this.#parts.updates];
     const token = request.headers.authorization?.split(' ').at(-1);
-    const hasCookie = cookies.sitesAt(request.url).length > 0;
+    const hasCookie = copy.isIsolated ? cookies.isIntact(request) : cookies.sitesAt(request.url).length > 0;
     const credential = token && tokens.isOfLogin(token) ? 'token' : hasCookie ? 'cookie' : undefined;
     const note = witness.sending(exchange, credential);
     if (exchange.changesUser) this.#signIns.add(request);

@@ -10,14 +10,14 @@ import { type Check, causeOf } from './explain.js';
 import type { Follower } from './follower.js';
 import type { Parts } from './logins.js';
 import { isFollowed } from './protocol/cookies.js';
-import { isElsewhere, recordOf } from './protocol/hosts.js';
+import { isElsewhere, isUnproven, recordOf } from './protocol/hosts.js';
 import { type Background, type Verdict, type Visit, isSamePage, verdictOf } from './protocol/witness.js';
 import { fixFor } from './reasons.js';
 import { isFresh } from './reports.js';
 import { cookieKey, isLive } from './states.js';
 
-/** How long a probe's page must have had no request: if it works, if it does not, and if it lacks its selector. */
-const QUIET_MS = { ok: 300, other: 1_500, until: 5_000 };
+/** How long a probe's page must have had no request: if it works, if it does not, and if it may render late. */
+const QUIET_MS = { ok: 300, other: 1_500, late: 5_000 };
 const [POLL_MS, MAX_PROBE_MS] = [150, 15_000];
 /** The most probes after one work. */
 const MAX_PROBES = 3;
@@ -26,6 +26,10 @@ const MAX_PROBES = 3;
 export interface Finding {
   visit: Visit;
   verdict?: Verdict;
+  /** The page that has shown it. */
+  url: string;
+  /** Whether a page has seemed logged out at a host where the login is not known to work. */
+  isAbroad?: boolean;
 }
 
 export class Health {
@@ -51,40 +55,53 @@ export class Health {
     }));
   }
 
-  /** Marks the sites at which a page may log out although the stored login works. */
-  excuse(): void {
-    const { copy, witness } = this.#parts.updates;
-    for (const { site, last, contacted } of witness.visits.values()) {
-      const isExcused = last.refusal
-        ? !this.#parts.settings.hasCheck && isElsewhere(copy, site, [...contacted])
-        : last.hasOutage;
-      if (isExcused && !this.#isWorksOwn(site)) copy.doubtful.add(site);
-    }
-  }
-
-  /** Judges each visited host. With `beforeProbe`, it may open tabs. */
+  /** Judges each visited host, and marks the sites that must not be saved. With `beforeProbe`, it may open tabs. */
   async judge(beforeProbe?: (site: string) => unknown): Promise<Finding[]> {
     const { copy, witness } = this.#parts.updates;
     await this.look();
-    this.excuse();
-    const findings = await Promise.all([...witness.visits.values()].filter(({ site }) => !this.#isWorksOwn(site))
-      .map((visit) => this.#find(visit)));
-    const unsettled = findings.filter(({ visit, verdict }) =>
-      !visit.last.isProbe && visit.refusedGeneration === undefined &&
-      (verdict ? verdict.status === 'unknown' : recordOf(copy, visit.host)?.failing && !visit.last.hasOutage));
-    for (const finding of beforeProbe ? unsettled.slice(0, MAX_PROBES) : []) {
-      const [{ visit, verdict: doubt }, url] = [finding, this.#pageOf(finding.visit)];
-      if (url === undefined) continue;
-      const record = recordOf(copy, visit.host);
+    const visits = [...witness.visits.values()].filter((visit) => !this.#isWorksOwn(visit));
+    const findings = await Promise.all(visits.map((visit) => this.#find(visit)));
+    for (const set of [copy.excused, copy.ended]) set.clear();
+    for (const { visit: { site, last }, isAbroad } of findings) {
+      if (isAbroad || (last.hasOutage && !last.refusal)) copy.excused.add(site);
+      if (findings.every((it) => it.visit.site !== site || it.isAbroad)) copy.ended.add(site);
+    }
+    const unsettled = findings.filter((finding) => beforeProbe && this.#probeFor(finding)).slice(0, MAX_PROBES);
+    for (const finding of unsettled) {
+      const [check, { visit, verdict: doubt }] = [this.#probeFor(finding), finding];
+      const wasSentAway = doubt?.cause !== undefined && visit.last.refusal?.cause === 'sign_in_page';
       await beforeProbe?.(visit.site);
-      Object.assign(finding, await this.probe({ ...record?.check, url }));
-      // The login's page may be open to all. If it offers to sign in, the work's own page was right.
-      if (doubt?.cause && !finding.verdict && finding.visit.last.sight?.hasSignIn && !finding.visit.last.hasOutage) {
-        finding.verdict = { ...doubt, status: isSamePage(url, record?.worked?.url) ? 'needs_login' : 'unknown' };
+      const probed = check && (await this.probe(check));
+      if (!probed) continue;
+      // A page without a verdict may be open to all. If it has lost its signs of the login, the doubt was right.
+      const offersSignIn = probed.visit.last.sight?.hasSignIn && !probed.visit.last.hasOutage;
+      if (probed.verdict || !doubt?.cause || !(offersSignIn || wasSentAway)) {
+        Object.assign(finding, { verdict: undefined }, probed);
+      } else if (offersSignIn && isSamePage(probed.url, recordOf(copy, visit.host)?.worked?.url)) {
+        finding.verdict = { ...doubt, status: 'needs_login' };
       }
     }
-    for (const { visit, verdict } of findings) if (verdict?.status === 'needs_login') copy.ended.add(visit.site);
+    const sitesWith = (status: string) =>
+      findings.flatMap((it) => (it.verdict?.status === status ? it.visit.site : []));
+    for (const site of [...sitesWith('needs_login'), ...(beforeProbe ? [] : sitesWith('unknown'))]) {
+      if (!sitesWith('ok').includes(site)) copy.ended.add(site);
+    }
     return findings;
+  }
+
+  /** The check that can settle a doubt, or end an inferred failure. */
+  #probeFor({ visit, verdict, isAbroad }: Finding): Check | undefined {
+    const { copy } = this.#parts;
+    const [{ last, host, site }, url] = [visit, this.#pageOf(visit)];
+    if (last.isProbe || visit.refusedGeneration !== undefined) return undefined;
+    if (isAbroad) {
+      const isShared = copy.base.cookies.filter(isFollowed)
+        .some(({ domain }) => domain.startsWith('.') && `.${host}`.endsWith(domain));
+      return isShared ? copy.sites.status(site).hosts.find(({ check }) => check)?.check : undefined;
+    }
+    const { check, failing, failed } = recordOf(copy, host) ?? {};
+    const mayMend = failing && !last.hasOutage && (check?.until ?? isSamePage(url ?? '', failed?.url));
+    return url !== undefined && (verdict ? verdict.status === 'unknown' : mayMend) ? { ...check, url } : undefined;
   }
 
   /** Opens a page in a new tab, and waits until it shows whether the login works. */
@@ -104,10 +121,16 @@ export class Health {
         const sight = visit.last.tab ? await jar.sight(visit.last.tab) : undefined;
         Object.assign(visit.last, { url, until, isProbe: true, sight: sight && { ...sight, hasUntil } });
         const finding = await this.#find(visit);
-        const isLate = hasUntil === false && !sight?.hasForm;
-        const kind = isLate ? 'until' : finding.verdict?.status === 'ok' ? 'ok' : 'other';
-        const elapsedMs = performance.now() - start;
-        if (Math.min(elapsedMs, this.#follower.quietMs) >= QUIET_MS[kind] || elapsedMs > MAX_PROBE_MS) return finding;
+        const [elapsedMs, { quietMs }] = [performance.now() - start, this.#follower];
+        const isLate = sight?.isBlank || (hasUntil === false && !sight?.hasForm);
+        if (finding.verdict?.status === 'ok' && !isLate) {
+          // A page that polls never rests.
+          if (Math.min(elapsedMs, quietMs) >= QUIET_MS.ok || elapsedMs > QUIET_MS.other) return finding;
+        } else if (Math.min(elapsedMs, quietMs) >= QUIET_MS[isLate ? 'late' : 'other'] || elapsedMs > MAX_PROBE_MS) {
+          // The site's API may hang, or its script may have failed to load.
+          visit.last.hasOutage ||= isLate && (quietMs === 0 || sight?.isBlank) && finding.verdict?.status !== 'ok';
+          return await this.#find(visit);
+        }
       }
     } finally {
       await this.#follower.settled();
@@ -124,36 +147,39 @@ export class Health {
     }
   }
 
-  async #tell({ visit, verdict }: Finding): Promise<void> {
+  async #tell({ visit, verdict, url }: Finding): Promise<void> {
     const { api, copy, reports, settings, updates } = this.#parts;
     const { host, site, last, served } = visit;
-    debug?.(`"${api.name}": ${masked(last.url)} shows ${Object.values(verdict ?? ['nothing']).join(', ')}`);
+    debug?.(`"${api.name}": ${masked(url)} shows ${Object.values(verdict ?? ['nothing']).join(', ')}`);
     const record = recordOf(copy, host);
     if (verdict && verdict.status !== 'ok') {
+      // A person has tried another page than the login's own.
+      if (settings.isVisit && record?.check && !isSamePage(url, record.check.url)) return;
       await updates.sync();
       const isOutdated = visit.refusedGeneration === undefined
         ? copy.isOutdated(site)
         : visit.refusedGeneration !== updates.witness.generationOf(site);
       if (isOutdated) return;
-      const [isClear, seen] = [verdict.status === 'needs_login', { cause: verdict.cause, url: last.url }];
-      const fix = isClear ? ` ${fixFor(api.name, record?.check?.url ?? new URL(last.url).origin)}` : '';
-      const text = causeOf({ ...seen, url: masked(last.url) });
+      const [isClear, seen] = [verdict.status === 'needs_login', { cause: verdict.cause, url }];
+      const fix = isClear ? ` ${fixFor(api.name, record?.check?.url ?? new URL(url).origin)}` : '';
+      const text = causeOf({ ...seen, url: masked(url) });
       if (!settings.isVisit) api.warn(`The login ${isClear ? 'has' : 'may have'} ended: ${text}.${fix}`);
       return reports.send({ site, status: verdict.status, ...seen, inferred: true });
     }
     if (copy.isIn(copy.superseded, site) || copy.isIsolated) return;
-    const isQuiet = last.sight?.hasSignIn === false && !last.refusal && !isElsewhere(copy, site, [...visit.contacted]);
+    const isQuiet = last.sight?.hasSignIn === false && !last.refusal && !last.hasOutage &&
+      !isElsewhere(copy, site, [...visit.contacted]);
     if (served && (verdict ?? isQuiet)) await reports.offerPage(site, served);
     const isNews = record?.failing ? this.#knownFailures.includes(record.failed?.time) : !isFresh(copy, site, host);
     if (verdict && (isNews || settings.isVisit)) {
-      await reports.send({ site, status: 'ok', url: last.url, inferred: !settings.isVisit });
+      await reports.send({ site, status: 'ok', url, inferred: !settings.isVisit });
     }
   }
 
   /** Whether the work has signed in or out, so that its pages say nothing about the stored login. */
-  #isWorksOwn(site: string): boolean {
-    const { copy } = this.#parts;
-    return copy.isIn(copy.own, site) || copy.isIn(copy.signedIn, site);
+  #isWorksOwn({ site, isReaction }: Visit): boolean {
+    const { copy, settings } = this.#parts;
+    return !settings.isVisit && !isReaction && (copy.isIn(copy.own, site) || copy.isIn(copy.signedIn, site));
   }
 
   #pageOf({ host, served, first, last }: Visit): string | undefined {
@@ -173,13 +199,14 @@ export class Health {
       // This page has shown a logout before, and now shows none.
       const isMended = last.isProbe && last.status === 200 && !last.hasOutage && last.sight?.hasSignIn === false &&
         !last.refusal && record?.failed?.inferred && isSamePage(last.url, record.failed.url);
-      return { visit, verdict: isMended ? { status: 'ok' } : undefined };
+      return { visit, url: last.url, verdict: isMended ? { status: 'ok' } : undefined };
     }
+    if (verdict.status === 'ok') return { visit, url: last.url, verdict };
     // A test can mock anything that a page shows or a script gets.
-    const isMockable = copy.isIsolated && visit.refusedGeneration === undefined &&
-      !(isStored && last.refusal?.url === last.url);
-    const isExcused = isMockable || copy.isIn(copy.doubtful, site) || isElsewhere(copy, site, [...visit.contacted]);
-    return { visit, verdict: verdict.status !== 'ok' && isExcused ? undefined : verdict };
+    const isMockable = copy.isIsolated && !(isStored && last.refusal?.url === last.url && last.refusal.hasCredential);
+    const isExcused = visit.refusedGeneration === undefined && (isMockable || copy.isIn(copy.doubtful, site));
+    const isAbroad = isUnproven(copy, site, [...visit.contacted]);
+    return { visit, url: last.url, isAbroad, verdict: isExcused || isAbroad ? undefined : verdict };
   }
 
   async #cleared(site: string): Promise<Background['cleared']> {

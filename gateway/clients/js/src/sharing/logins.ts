@@ -237,10 +237,11 @@ export class Logins {
     return { url, hosts: url ? [hostOf(url), ...(witness.visits.get(hostOf(url))?.contacted ?? [])] : [] };
   }
 
-  /** Reports that a site needs a login, unless the agent has only been at a host that the login is not for. */
+  /** Reports that a site needs a login, unless it had an outage, or the login is for another of its hosts. */
   async reportBroken(cause: Cause | undefined, version: string, site = this.home): Promise<void> {
-    const { copy, reports } = this.#parts;
+    const { copy, reports, updates: { witness } } = this.#parts;
     if (site === undefined) return;
+    if (cause === 'check' && witness.at(site).some(({ last }) => last.hasOutage && !last.refusal)) return;
     const [{ stored, health, reason }, { url, hosts }] = [copy.sites.status(site), this.#placeAt(site)];
     const isKnown = health === 'needs_login' &&
       (!cause || (reason !== 'end' && reportFor(copy, site, url) === 'certain'));
@@ -255,7 +256,7 @@ export class Logins {
   logoutAt(member: string) {
     const { copy, witness } = this.#parts.updates;
     const [visit] = witness.at(member);
-    const isOwn = copy.isIn(copy.signedIn, member) || copy.isIn(copy.own, member);
+    const isOwn = !visit?.isReaction && (copy.isIn(copy.signedIn, member) || copy.isIn(copy.own, member));
     const isRefused = visit?.last.refusal?.cause === 'refresh_refused';
     const cause: Cause = isRefused ? 'refresh_refused' : isOwn ? 'logout' : 'cleared';
     const isThirdParty = !visit && !isOwn && !copy.groupOf(member).includes(this.home ?? '');

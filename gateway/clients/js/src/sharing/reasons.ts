@@ -9,7 +9,7 @@ export const REASONS = {
   gone: 'nothing of the login is left',
   probe: 'its own page is logged out',
   check: '`check` returned false',
-  turnedAway: 'the site was out of reach for a request or a refresh, or could not serve it',
+  turnedAway: 'the site was out of reach for a refresh, or could not serve it',
   reported: 'an agent has reported that the login no longer works, or a logout was saved',
   end: 'its cookies and tokens have expired',
   interrupted: 'a refresh ended without a stored answer, so its token may be spent',

@@ -34,7 +34,8 @@ export class Reports {
   async offerPage(site: string, page: string): Promise<void> {
     const { api, copy } = this;
     if (!page.startsWith('http') || isSignInPage(page) || recordOf(copy, hostOf(page))?.check) return;
-    copy.sites = (await api.storeCheck(site, { url: this.#pageOf(page) }).catch(ignore)) ?? copy.sites;
+    const url = masked(page).includes('*') ? `${new URL(page).origin}/` : this.#pageOf(page);
+    copy.sites = (await api.storeCheck(site, { url }).catch(ignore)) ?? copy.sites;
   }
 
   /** A page under the host's known name, so that `www` does not make a second record. A path may hold a secret. */
@@ -42,6 +43,6 @@ export class Reports {
     const [url, record] = [new URL(masked(page)), recordOf(this.copy, hostOf(page))];
     if (page === record?.check?.url) return page;
     url.hostname = record?.host ?? url.hostname;
-    return url.pathname.includes('*') ? `${url.origin}/` : url.href;
+    return url.href;
   }
 }

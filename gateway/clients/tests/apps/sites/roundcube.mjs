@@ -24,13 +24,15 @@ function serveImap(socket) {
 
 async function start(site) {
   const root = installed('roundcube', 'usr/share/roundcube/');
+  // SQLite keeps the real time, so a slower clock would not make a session last longer.
+  const seconds = Math.max(SESSION_SECONDS, site.idleSeconds ?? 0);
   const config = {
     db_dsnw: `sqlite:///${join(site.folder, 'db.sqlite')}`,
     des_key: 'twenty-four-letters-long',
     imap_host: `127.0.0.1:${await site.listen(createServer(serveImap))}`,
     log_dir: site.folder,
     plugins: ['counts'],
-    session_lifetime: SESSION_SECONDS / 60,
+    session_lifetime: seconds / 60,
     temp_dir: site.folder,
   };
   const defaults = installed('roundcube', 'etc/roundcube');
@@ -47,7 +49,7 @@ async function start(site) {
   const purge = "(new PDO('sqlite:db.sqlite'))->exec('DELETE FROM session');";
   site.logOut = () => execFileSync('php', ['-r', purge], { cwd: site.folder });
   await site.spawn((address) => ['php', ...options, '-q', '-S', address, '-t', root], {
-    FAKETIME: `+0 x${site.idleSeconds ? SESSION_SECONDS / site.idleSeconds : CLOCK_RATE}`,
+    FAKETIME: `+0 x${site.idleSeconds ? seconds / site.idleSeconds : CLOCK_RATE}`,
     FAKETIME_DONT_FAKE_MONOTONIC: '1',
     LD_PRELOAD: installed('roundcube', 'libfaketime.so.1'),
     ROUNDCUBE_CONFIG_DIR: site.folder,

@@ -179,7 +179,7 @@ export class Network {
     const isResponse = paused.responseStatusCode !== undefined || paused.responseErrorReason !== undefined;
     const sent = isResponse ? this.#sent.get(requestId) : undefined;
     if (sent) return sent.resolve(paused);
-    const isHeld = !isResponse && request.url.startsWith('http') && request.method !== 'OPTIONS';
+    const isHeld = !isResponse && request.url.startsWith('http');
     const context = isHeld ? await frames.contextOf(frameId) : undefined;
     const member = context === undefined ? undefined : this.#members.get(context);
     const tab = paused.resourceType === 'Document' && frames.tabs.has(frameId) ? frameId : undefined;

@@ -26,7 +26,8 @@ const LOOK = String.raw`(() => {
     /(^|[/=])(log|sign)[_-]?(out|off)(\.php|\/)?($|[?&])/i.test(it.getAttribute('href') ?? it.getAttribute('action'));
   const hasSignOut = says(/^(log|sign)[ -]?(out|off)$/i) ||
     all('a[href], form[action]').some((it) => leadsOut(it) && (!hasSignIn || isShown(it)));
-  return { url: location.href, hasForm, hasSignIn, hasSignOut };
+  const isBlank = !hasSignIn && !hasSignOut && !document.body?.innerText.trim();
+  return { url: location.href, hasForm, hasSignIn, hasSignOut, isBlank };
 })()`;
 
 /** What a tab shows; nothing if it is closed or busy. */

@@ -141,22 +141,24 @@ export class Cookies {
       .map(([key]) => [key, signature(base.get(key))]));
   }
 
-  /** Notes that the work has set or removed cookies. A site whose credential is among them is no longer followed. */
+  /**
+   * Notes that the work has set or removed cookies. A site whose credential is among them is no longer followed. A test
+   * has no final save, so the site's rotating cookies are still followed if it has left those alone.
+   */
   noteOwn(before: Cookie[], after: Cookie[]): void {
     const [old, present] = [familiesOf(before), familiesOf(after)];
     for (const [key, family] of this.#followed()) {
-      if (signature(old.get(key)) !== signature(present.get(key))) this.#copy.own.add(this.#siteOf(family));
+      if (signature(old.get(key)) === signature(present.get(key))) continue;
+      if (this.#copy.isIsolated && !this.#rotates(key, family) && !isRefreshFamily(family)) this.#dropped.add(key);
+      else this.#copy.own.add(this.#siteOf(family));
     }
   }
 
-  /** Stops following what a test has changed, as by a mock. No response may be on its way, or unsaved. */
-  dropChanged(jar: Cookie[]): void {
-    const [present, base] = [familiesOf(jar), this.#in(this.#copy.base.cookies)];
-    for (const [key, family] of this.#followed()) {
-      if (signature(present.get(key)) === signature(base.get(key))) continue;
-      if (this.#rotates(key, family) || isRefreshFamily(family)) this.#copy.own.add(this.#siteOf(family));
-      else this.#dropped.add(key);
-    }
+  /** Whether a request has cookies of the login, and all of them as the context was given them. */
+  isIntact({ url, headers: { cookie = '' } }: SiteRequest): boolean {
+    const [sent, address] = [cookie.split('; '), new URL(url)];
+    const due = [...this.#in(this.#copy.base.cookies).values()].flat().filter((it) => isSentTo(it, address));
+    return due.length > 0 && due.filter(isLive).every(({ name, value }) => sent.includes(`${name}=${value}`));
   }
 
   /** The cookies to put into the browser. One that a page has removed, or set at a sign-in, stays as it is. */

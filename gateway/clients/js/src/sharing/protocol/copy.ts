@@ -42,6 +42,8 @@ export class WorkingCopy {
   readonly overtaken = new Set<string>();
   /** Sites that have logged the context out. Its state there is a guest's. */
   readonly ended = new Set<string>();
+  /** Sites whose last page has met an outage, or was at a host that the login is not for. They count as `doubtful`. */
+  readonly excused = new Set<string>();
   /** Set while a test runs. Only what the site does to the stored credentials is then a rotation. */
   isIsolated = false;
   /** The generation of each site's newest response that the context's pages have got. */
@@ -138,7 +140,7 @@ export class WorkingCopy {
   /** Notes that the context has these sites as they are stored, or all. */
   restored(only?: string[]): void {
     const { state, version, sites } = this.stored;
-    const sets = [this.superseded, this.own, this.signedIn, this.granted, this.doubtful, this.overtaken, this.ended];
+    const sets = [this.superseded, this.own, this.signedIn, this.granted, this.doubtful, this.overtaken];
     if (!only) for (const set of [...sets, this.shown, this.#followed]) set.clear();
     for (const site of only ?? sites.names) {
       for (const set of sets) set.delete(site);

@@ -7,14 +7,19 @@ import type { WorkingCopy } from './copy.js';
 
 const bare = (host: string) => host.replace(/^www\./, '');
 
+/** The hosts of a site at which the login was made or has been used. */
+function seenHosts(copy: WorkingCopy, site: string): string[] {
+  return copy.sites.status(site).hosts.filter((it) => it.check ?? it.worked)
+    .flatMap(({ host }) => host ?? []).map(bare);
+}
+
 /** The hosts of a site that have a login of their own. A cookie for a whole domain shows none. */
 function ownHosts(copy: WorkingCopy, site: string): string[] {
   const { cookies, origins } = partOf(copy.stored.state, copy.within([site]));
   const state = { origins, cookies: cookies.filter(({ domain }) => !domain.startsWith('.')) };
   const stored = [...new Set([...entriesOf(state).values()].map(({ host }) => host))]
     .filter((host) => credentialsOf(partOf(state, (it) => it === host)).length > 0);
-  const seen = copy.sites.status(site).hosts.filter((it) => it.check ?? it.worked).flatMap(({ host }) => host ?? []);
-  return [...stored, ...seen].map(bare);
+  return [...stored.map(bare), ...seenHosts(copy, site)];
 }
 
 /** What the server knows of a page's host, and under which site. That can be the site of its identity provider. */
@@ -27,6 +32,12 @@ export function recordOf({ sites }: WorkingCopy, host: string): (SiteHost & { si
 export function isElsewhere(copy: WorkingCopy, site: string, hosts: string[]): boolean {
   const [own, inSite] = [ownHosts(copy, site), hosts.filter((host) => copy.siteOf(host) === site)];
   return own.length > 0 && inSite.length > 0 && !inSite.some((host) => own.includes(bare(host)));
+}
+
+/** The same for an inference, which must not take a guest's cookie at another host for a login. */
+export function isUnproven(copy: WorkingCopy, site: string, hosts: string[]): boolean {
+  const seen = seenHosts(copy, site);
+  return seen.length > 0 ? !hosts.some((host) => seen.includes(bare(host))) : isElsewhere(copy, site, hosts);
 }
 
 /** What a site's report of `needs_login` means for an agent at a page, or at any page. */

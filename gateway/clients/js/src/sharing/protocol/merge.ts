@@ -63,11 +63,10 @@ export function merge(site: string, state: StorageState, circumstances: Circumst
   if (isSuperseded && !isIncidental && !hasSameLogin && !isExclusive) return { kind: 'superseded' };
 
   const isStale = !keepsLogin(theirs, base) || (copy.isIn(copy.overtaken, site) && !copy.isIn(copy.own, site));
-  if (!isChecked && (isStale || copy.isIn(copy.doubtful, site)) && mayLoseLogin(base, ours)) {
-    return { kind: 'doubtful' };
-  }
+  const isDoubtful = isStale || copy.isIn(copy.doubtful, site) || copy.isIn(copy.excused, site);
+  if (!isChecked && isDoubtful && mayLoseLogin(base, ours)) return { kind: 'doubtful' };
   if (!isChecked && losesLogin(base, ours)) return { kind: 'logout' };
-  if (copy.isIn(copy.ended, site) && !copy.isIn(copy.signedIn, site)) return { kind: 'none' };
+  if (copy.isIn(copy.ended, site)) return { kind: 'none' };
   const entries = changed.flatMap((place) => own.get(place) ?? []);
   const hasSpent = [...own.values()].some((entry) => tokens.isOutdated(entry));
   // Credentials that no shared rotation explains. Without a sign-in, access tokens and added cookies are mere changes.

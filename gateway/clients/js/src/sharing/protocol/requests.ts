@@ -30,6 +30,8 @@ export interface Purpose {
   changesUser: boolean;
   /** It only redeems a code. That also happens without a person, for the same user. */
   isSilent: boolean;
+  /** It has a password, a code or a ticket. */
+  signsIn: boolean;
   /** Its address or operation is named like a refresh, or the option `refresh` names it. */
   mayRefresh: boolean;
   /** It is named like a refresh, and has no argument for anything else. */
@@ -80,7 +82,8 @@ export function purposeOf(request: SiteRequest, patterns: string[]): Purpose {
   const mayRefresh = !changesUser && (isNamed || pattern === 'own' || /refresh|renew/i.test(words) || last === 'token');
   const isPlain = grant !== undefined || fields.every(({ name, part }) => part === 'headers' || PARAMETER.test(name));
   const onlyRefreshes = mayRefresh && isPlain && (isNamed || has(/refresh/i));
-  return { fields, changesUser, isSilent: redeemsCode && !isByPerson, mayRefresh, onlyRefreshes, pattern };
+  const isSilent = redeemsCode && !isByPerson;
+  return { fields, changesUser, isSilent, signsIn: signsIn || redeemsCode, mayRefresh, onlyRefreshes, pattern };
 }
 
 /** Whether a URL, which may be relative, is that of a page for signing in. */

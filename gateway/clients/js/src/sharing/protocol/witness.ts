@@ -1,7 +1,7 @@
 // Concludes from a site's responses and pages whether a login works. It has no I/O.
 //
-// One sign of a logout is a doubt. Two are clear evidence, but only at the login's own page: any other one may ask for a
-// password, or refuse this user, although the login works. docs/concepts/health.md lists the signs.
+// One sign of a logout is a doubt. Two are clear evidence, but only at the login's own page: another may ask for a
+// password, or refuse this user, although the login works. docs/reference/health.md lists the signs.
 
 import type { SiteRequest, SiteResponse } from '../adapter.js';
 import type { Cause } from '../explain.js';
@@ -21,6 +21,7 @@ export interface Sight {
   /** That, or a link or button for signing in. */
   hasSignIn: boolean;
   hasSignOut: boolean;
+  isBlank: boolean;
   /** Whether it has the selector of the login's own check, if that was tried. */
   hasUntil?: boolean;
 }
@@ -30,9 +31,11 @@ export interface Load {
   /** The page that was asked for, without its query. */
   url: string;
   tab?: string;
+  /** The host and the status of its last document. */
+  landed?: string;
   status?: number;
   /** How the site has turned down the login's credentials. */
-  refusal?: { cause: Cause; url: string };
+  refusal?: { cause: Cause; url: string; hasCredential: boolean };
   /** Whether the site has accepted a token since. */
   isAccepted?: boolean;
   hasOutage?: boolean;
@@ -54,6 +57,8 @@ export interface Visit {
   last: Load;
   /** The generation whose refresh token the site has refused. */
   refusedGeneration?: number;
+  /** Whether its pages have only reacted to a refusal when they seemed to change the user, as by calling `/logout`. */
+  isReaction?: boolean;
 }
 
 export type Verdict = { status: 'ok'; cause?: undefined } | { status: 'needs_login' | 'unknown'; cause: Cause };
@@ -84,8 +89,8 @@ export class Witness {
   /** Whether the response to a script's request can tell anything. */
   watches({ url, headers }: SiteRequest): boolean {
     const copy = this.#copy;
-    return 'authorization' in headers || url.includes('/.well-known/') ||
-      copy.sites.names.includes(copy.siteOf(hostOf(url)));
+    return 'authorization' in headers || /authorization/.test(headers['access-control-request-headers'] ?? '') ||
+      /\/\.well-known\/|\/token\b/.test(url) || copy.sites.names.includes(copy.siteOf(hostOf(url)));
   }
 
   /** Notes a request, and returns what takes its response. `credential` is what the request has of the login. */
@@ -97,15 +102,17 @@ export class Witness {
     return (reply) => {
       if (!visit || !load) return;
       load.hasOutage ||= reply ? isOutage(reply.status) : seen.hasFailed;
-      if (tab) load.status = reply?.status;
-      if (!reply) return;
+      if (tab) [load.landed, load.status] = [hostOf(url), reply?.status];
+      if (!reply || request.method === 'OPTIONS') return;
       if (reply.status < 300) {
         // GraphQL reports its errors with status 200.
-        const isAccepted = credential === 'token' && !/graphql|gql/i.test(url);
-        if (isAccepted || (!tab && load.refusal?.url === url)) Object.assign(load, { refusal: undefined, isAccepted });
-        if (tab && hostOf(url) === visit.host && request.method === 'GET' && !isSignInPage(url)) visit.served ??= url;
+        load.isAccepted ||= credential === 'token' && !/graphql|gql/i.test(url);
+        if (!tab && load.refusal?.url === url) load.refusal = undefined;
+        const isServed = tab && request.method === 'GET' && !isSignInPage(request.url);
+        if (isServed) visit.served ??= hostOf(url) === visit.host ? url : visit.first;
       } else if ((credential ?? tab) && (reply.status === 401 || leadsToSignIn(reply))) {
-        load.refusal ??= { cause: reply.status === 401 ? 'unauthorized' : 'sign_in_page', url };
+        const cause = reply.status === 401 ? 'unauthorized' : 'sign_in_page';
+        load.refusal ??= { cause, url, hasCredential: credential !== undefined };
       }
     };
   }
@@ -114,9 +121,17 @@ export class Witness {
   refreshed(request: SiteRequest, holder: string, result: 'served' | 'declined' | 'refused'): void {
     const visit = this.#visitOf(request) ?? [...this.visits.values()].find(({ site }) => site === holder);
     if (!visit) return;
-    const refusal = result === 'served' ? undefined : { cause: 'refresh_refused', url: '' };
+    const refusal = result === 'served' ? undefined : { cause: 'refresh_refused', url: '', hasCredential: true };
     Object.assign(visit.last, { refusal, isAccepted: !refusal });
     visit.refusedGeneration = result === 'refused' ? this.generationOf(visit.site) : undefined;
+  }
+
+  /** Notes a request that may change the user, before the working copy does. */
+  changingUser(request: SiteRequest, signsIn: boolean): void {
+    const [copy, visit] = [this.#copy, this.#visitOf(request)];
+    if (!visit) return;
+    const isFirst = !copy.isIn(copy.own, visit.site) && !copy.isIn(copy.signedIn, visit.site);
+    visit.isReaction = !signsIn && (visit.isReaction === true || (isFirst && visit.last.refusal !== undefined));
   }
 
   /** A number that grows with each refresh and each new login of a site's group. */
@@ -146,7 +161,8 @@ export class Witness {
   }
 
   #visitOf({ url, headers }: SiteRequest): Visit | undefined {
-    return this.visits.get(hostOf(headers.origin ?? headers.referer ?? url));
+    const host = hostOf(headers.origin ?? headers.referer ?? url);
+    return [...this.visits.values()].find(({ last }) => last.tab && last.landed === host) ?? this.visits.get(host);
   }
 
   #navigation({ request: { url, method, headers }, tab, isRedirect }: Seen): Visit | undefined {
@@ -187,7 +203,8 @@ export function verdictOf({ last, refusedGeneration }: Visit, known: Background)
   const refused = refusal?.cause === 'sign_in_page' && sight && !isAtSignIn ? undefined : refusal?.cause;
   if (sight?.hasUntil || (!refused && showsLogin && !sight.hasForm)) return { status: 'ok' };
   if (showsLogin || (last.hasOutage && !refused) || status > 401 || isSignInPage(last.url)) return undefined;
-  if (last.isAccepted && !refused && !isAtSignIn) return { status: 'ok' };
+  const isContradicted = refused ?? (isAtSignIn || sight?.hasSignIn || sight?.hasUntil === false);
+  if (last.isAccepted && !isContradicted) return { status: 'ok' };
 
   const signs = [
     refused === 'refresh_refused' && refused,
@@ -195,14 +212,14 @@ export function verdictOf({ last, refusedGeneration }: Visit, known: Background)
     refused !== 'refresh_refused' && refused,
     (known.cleared === 'all' || (known.cleared === 'some' && sight?.hasSignIn)) && 'cleared',
     isAtSignIn && 'sign_in_page',
-    sight?.hasUntil === false && !sight.hasSignOut && 'check',
+    sight?.hasUntil === false && 'check',
   ].filter(Boolean) as Cause[];
   const [cause] = signs;
-  if (!cause) return sight?.hasSignOut ? { status: 'ok' } : undefined;
-  // The work can empty the storage or open the form itself. So the site must have acted, or the engine must have looked.
+  if (!cause) return undefined;
+  // The work can empty the storage or open the form itself. So the site must have acted, or a probe must see it.
   const isBySite = refused !== undefined || signs.includes('cleared');
   const isClear = isBySite
     ? signs.length > 1 || sight?.hasSignIn || (isProbe && known.cleared === 'all')
-    : isProbe && (known.isStored || isMoved);
+    : isProbe && !sight?.hasSignOut && (known.isStored || isMoved);
   return { status: isClear && isSamePage(last.url, known.page) ? 'needs_login' : 'unknown', cause };
 }
