@@ -2,6 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { pageOf, storedSelector } from '../js/dist/cli/login-check.js';
+import { withNeeded } from '../js/dist/cli/login-choice.js';
 import { doubtOf, stillWorking } from '../js/dist/cli/login-verdict.js';
 import { Sites } from '../js/dist/sharing/api.js';
 
@@ -31,4 +33,43 @@ test('only a lost, expired or empty site gives way to a guess', () => {
     stillWorking([SITE], { state: stateOf(cookies), sites: new Sites({ sites: { [SITE]: { health } } }) });
   for (const health of ['ok', 'ends_soon', 'unknown']) assert.deepEqual(kept([FIRST], health), [SITE]);
   assert.deepEqual([kept([OLD], 'needs_login'), kept([{ ...OLD, expires: 1 }]), kept([ELSEWHERE])], [[], [], []]);
+});
+
+test("a frame's token is the whole login only if that is confirmed", () => {
+  const found = { state: stateOf([ELSEWHERE]), framed: [{ origin: 'https://ads.example', wasShown: false }] };
+  assert.deepEqual(withNeeded(found, [SITE], new Sites()).chosen, [SITE]);
+  assert.deepEqual(withNeeded({ ...found, isConfirmed: true }, [SITE], new Sites()).chosen, ['ads.example']);
+});
+
+test('the identity provider is saved only if the login can be nowhere else', () => {
+  const passed = [SITE, 'id.example', 'social.example'];
+  const others = passed.slice(1).map((domain) => ({ ...NEW, domain }));
+  const needs = (...own) =>
+    withNeeded({ state: stateOf([...own, ...others, ELSEWHERE]), isConfirmed: true, passed }, [SITE], new Sites());
+  assert.deepEqual(needs().chosen, ['id.example']);
+  assert.deepEqual(needs(FIRST, cookie('_ga', '0123456789abcdef')).chosen, [SITE, 'id.example']);
+  assert.deepEqual(needs(NEW).chosen, [SITE]);
+  const unclear = needs(cookie('u', '0123456789abcdef'));
+  assert.deepEqual(unclear.chosen, [SITE]);
+  assert.match(unclear.note, /--sites shop\.example,id\.example/);
+});
+
+test('the stored page has no secret, and neither signs in nor out', () => {
+  const [front, start] = [`https://${SITE}/`, `https://${SITE}/login`];
+  const pages = (url) => [false, true].map((isConfirmed) => pageOf({ ending: { url }, isConfirmed }, start));
+  assert.deepEqual(pages(`${front}orders;id=1?code=2#token=3`), [`${front}orders`, `${front}orders`]);
+  for (const path of ['sign-in', 'logout', 'link/0123456789abcdef']) {
+    assert.deepEqual(pages(front + path), [undefined, front]);
+  }
+  assert.deepEqual(pages('https://other.example/'), [undefined, 'https://other.example/']);
+  assert.deepEqual(pages('about:blank'), [undefined, undefined]);
+});
+
+test('a stored selector belongs to its host', () => {
+  const selector = (url, ...names) => {
+    const hosts = names.map((until) => ({ check: { url: `https://${until}.${SITE}/`, until } }));
+    return storedSelector(new Sites({ sites: { [SITE]: { hosts } } }), url);
+  };
+  assert.deepEqual([selector(SITE, 'staging', 'www'), selector(SITE, 'app')], ['www', 'app']);
+  assert.deepEqual([selector(SITE, 'staging', 'app'), selector(`staging.${SITE}`, 'www')], [undefined, undefined]);
 });

@@ -14,7 +14,7 @@ import { parseSites, parseUrl } from '../js/dist/cli/sites.js';
 import { PSP, SessionNotFoundError } from '../js/dist/index.js';
 import { startBoundSite } from './program/bound-site.mjs';
 import { ALWAYS, CHROMIUM, RARE, start, until } from './program/commands.mjs';
-import { startDisplay, startPerson } from './program/person.mjs';
+import { startDesktop, startDisplay, startPerson } from './program/person.mjs';
 import { startCluster } from './support/cluster.mjs';
 import { startPages } from './support/pages.mjs';
 import { CLIENTS } from './support/programs.mjs';
@@ -348,6 +348,52 @@ test("a token in another site's frame is saved or named, and one for a bound key
   }
   await logIn('bound', '/bound').ends(1, /Not portable: shop\.localhost.*Nothing was saved/s);
 });
+
+test("an advertisement's token alone is no login", RARE, async (t) => {
+  // Only the headless shell gives storage to another site's frame.
+  const REAL_CHROMIUM = process.env.HEADLESS_SHELL;
+  if (!existsSync(REAL_CHROMIUM)) return t.skip('needs the headless shell');
+  let hasToken = false;
+  const { at } = await startPages(t, {
+    '/': (at) => `<iframe src="${at('ads')}/ad"></iframe>`,
+    '/ad': () => `<script>fetch('/later').then(() => {
+      localStorage.token = '0123456789abcdef'; fetch('/stored'); })</script>`,
+    '/later': async () => void (await login.says(/Log in in the window/)),
+    '/stored': () => void (hasToken = true),
+  });
+  const login = start(t, ['login', 'advertised', at('shop')], { terminal: true, env: { REAL_CHROMIUM } });
+  await until('the frame has its token', () => hasToken);
+  login.child.stdin.write('\n');
+  const [question] = await login.says(/Save which.*: /);
+  assert.doesNotMatch(question, /ads/);
+  login.child.stdin.write('\n');
+  await login.says(/Save which.*Save which/s);
+  login.child.stdin.write('none\n');
+  await login.ends(130);
+  await assert.rejects(psp.load('advertised'), SessionNotFoundError);
+});
+
+for (const words of [['login'], ['login', '--until', 'h1'], ['open']]) {
+  // The browser resolves no outside host, and the person presses no Enter, so a failure reaches no search engine.
+  test(`the page has the keyboard in the window of ${words.join(' ')}`, RARE, async (t) => {
+    const desktop = await startDesktop(t);
+    const [name, person, heard] = [randomUUID(), await startPerson(t, desktop), []];
+    const { at } = await startPages(t, {
+      '/': (at, _, response) => void response.writeHead(302, { Location: `${at('id')}/form` }),
+      '/form': () => `<input type=password autofocus oninput="fetch('/heard?' + value)">
+        <script>requestAnimationFrame(() => setTimeout(fetch, 1000, '/heard?shown'))</script>`,
+      '/heard': (_, request) => void heard.push(request.url.split('?')[1]),
+    });
+    await psp.save(name, [cookie('shop')]);
+    const command = start(t, [...words, name, at('shop')], { env: { DISPLAY: desktop.name } });
+    await command.says(/the window/);
+    await until('the form is shown', () => heard.includes('shown'));
+    await person.typesWithoutClick('sesame');
+    await until('the field has the password', () => heard.includes('sesame'));
+    command.child.kill('SIGINT');
+    await command.ends(words[0] === 'open' ? 0 : 130);
+  });
+}
 
 test('--from-cdp takes only the named sites, and leaves the browser as it is', RARE, async (t) => {
   const [{ at }, profile, bank] = [await startPerson(t, display), await folderOf(t), await startBoundSite(t)];

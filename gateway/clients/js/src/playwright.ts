@@ -8,6 +8,14 @@ import { PSPError } from './errors.js';
 /** The first Playwright that reads IndexedDB. Older ones ignore the option. */
 export const INDEXED_DB_SINCE = '1.51';
 
+/** The folder of `playwright-core` within Playwright for Python. That package's program uses no other copy. */
+const PYTHON_COPY = process.env.PSP_EDGE_PLAYWRIGHT;
+/** How the user starts that Python. */
+const PYTHON = process.env.PSP_EDGE_PYTHON;
+
+/** The command that downloads Playwright's own Chromium. */
+export const INSTALL_CHROMIUM = `${PYTHON ? `${PYTHON} -m playwright` : 'npx --no playwright-core'} install chromium`;
+
 /** An installed copy of Playwright. */
 export interface Installed {
   version: string;
@@ -27,7 +35,7 @@ export function installed(): Installed[] {
   // webpack would remove a direct call, because it cannot follow the argument.
   const createRequire = Module.createRequire.bind(Module);
   for (const load of [...own, 'index.js'].map((path) => createRequire(resolve(path)))) {
-    for (const name of ['playwright-core', 'playwright', '@playwright/test']) {
+    for (const name of PYTHON_COPY ? [PYTHON_COPY] : ['playwright-core', 'playwright', '@playwright/test']) {
       try {
         const { version } = load(`${name}/package.json`) as { version: string };
         // A prerelease, such as 1.66.0-alpha, counts as its release.
@@ -45,8 +53,9 @@ export function installed(): Installed[] {
 export function newest(): Installed {
   const found = installed().at(-1);
   if (found && !isOlder(found.version, '1.60')) return found;
+  const command = PYTHON ? `${PYTHON} -m pip install -U playwright` : 'npm install playwright-core@latest';
   throw new PSPError(
-    'This browser is read and written through Playwright 1.60 or later: run `npm install playwright-core@latest`. ' +
+    `This browser is read and written through Playwright 1.60 or later: run \`${command}\`. ` +
       'It downloads no browser. Cookies alone need no Playwright: see the option `format`.',
     { code: 'playwright_missing' },
   );

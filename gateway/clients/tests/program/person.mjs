@@ -16,8 +16,20 @@ export async function startDisplay() {
   return { name: `:${String(await once(server.stdout, 'data')).trim()}`, stop: () => server.kill() };
 }
 
+/** Starts an X server with a window manager, which gives a new window the keyboard as a desktop does. */
+export async function startDesktop(t) {
+  const display = await startDisplay();
+  const env = { ...process.env, DISPLAY: display.name };
+  const manager = spawn('openbox', ['--sm-disable', '--startup', 'echo'], { env, stdio: ['ignore', 'pipe', 'ignore'] });
+  t.after(() => manager.kill());
+  t.after(display.stop);
+  await once(manager, 'spawn');
+  await once(manager.stdout, 'data');
+  return display;
+}
+
 /** A page tells the site when a click has reached it: from then on, it gets the keys. The answer may be a link. */
-const page = (body) => `<!doctype html><link rel=icon href=data:,>${body}<script>
+export const page = (body) => `<!doctype html><link rel=icon href=data:,>${body}<script>
 onclick = async () => {
   document.querySelector('input')?.focus();
   const link = await (await fetch('/clicked?' + location.pathname)).text();
@@ -84,6 +96,10 @@ export async function startPerson(t, display) {
     at,
     url: at('shop'),
     sees,
+    /** For other servers that show `page`. */
+    noteClick: (path) => void (clicked = path),
+    typesWithoutClick: (text) => act('type', text),
+    typesAddress: (url) => act('key', 'ctrl+l', 'sleep', '1', 'type', `${url}\n`),
     givesPassword: (password = 'sesame') => fills('/password', password),
     givesCode: () => fills('/code', code),
     closesWindow: () => act('key', 'ctrl+shift+w'),

@@ -5,9 +5,10 @@ import { accessSync, constants, statSync } from 'node:fs';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { homedir, tmpdir } from 'node:os';
 import { delimiter, join, resolve } from 'node:path';
-import type { Browser, BrowserContext, BrowserContextOptions, LaunchOptions } from 'playwright-core';
+import type { Browser, BrowserContext, BrowserContextOptions, LaunchOptions, Page } from 'playwright-core';
 import { PSPError } from '../errors.js';
-import { newest } from '../playwright.js';
+import { INSTALL_CHROMIUM, newest } from '../playwright.js';
+import { ignore } from '../tabs.js';
 
 const COMMANDS = ['google-chrome', 'google-chrome-stable', 'microsoft-edge', 'chromium', 'chromium-browser'];
 const MAC_APPS = ['Google Chrome', 'Microsoft Edge', 'Chromium'];
@@ -58,7 +59,8 @@ export function launchOptions(wanted: { browser?: string; headless: boolean }): 
   if (!executablePath) {
     const fact = browser ? `The browser "${browser}" is no program` : 'No browser was found';
     const advice = 'install Chrome, Edge or Chromium, or give its path with --browser or CHROMIUM';
-    throw new PSPError(`${fact}: ${advice}.`, { code: 'browser_missing' });
+    const download = browser ? '' : ` \`${INSTALL_CHROMIUM}\` downloads one.`;
+    throw new PSPError(`${fact}: ${advice}.${download}`, { code: 'browser_missing' });
   }
   const needsX = !headless && process.platform === 'linux';
   if (needsX && !process.env.DISPLAY && !process.env.WAYLAND_DISPLAY) throw noDisplay();
@@ -156,6 +158,13 @@ export async function startDebuggable(
     await close();
     throw notStarted(options, failure);
   }
+}
+
+/** Gives a new tab's page the keyboard. Chromium leaves it in the address bar, which sends text to a search engine. */
+export function focusPage(page: Page): Promise<void> {
+  const focus = () => page.bringToFront().catch(ignore);
+  page.once('framenavigated', () => void focus());
+  return focus();
 }
 
 /** Resolves when the last tab of a context has closed, or the browser has ended. */

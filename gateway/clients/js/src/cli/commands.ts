@@ -28,8 +28,9 @@ function withCommonOptions(command: Command, defaultSites: string): Command {
 /** Adds the commands that start a browser. */
 export function register(program: Command): void {
   withCommonOptions(program.command('login <name> [url]'), 'ask; without a terminal, that of the URL')
-    .description('Log in by hand in a new window, and save the login')
-    .option('--until <selector>', 'save, without a question, as soon as a page shows this, such as "text=Sign out"')
+    .description('Log in by hand in a new window, and save the login. The URL defaults to the stored page')
+    .option('--until <selector>', 'save, without a question, as soon as a page shows this, such as "text=Sign out" ' +
+      '(default: the one stored for this host)')
     .addOption(new Option('--from-cdp <address>', 'take the sites from a running browser').conflicts('browser'))
     .addOption(new Option('--from-file <file>', 'take the sites from the file that a failed save has left')
       .conflicts(['until', 'browser', 'fromCdp']))

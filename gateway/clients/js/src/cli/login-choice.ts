@@ -2,6 +2,7 @@
 
 import { PSPError } from '../errors.js';
 import type { Sites } from '../sharing/api.js';
+import { credentialNames, isOpaque, stateFields } from '../sharing/credentials.js';
 import { partOf, sitesIn } from '../sharing/states.js';
 import type { StorageState } from '../types.js';
 import type { Found } from './login-window.js';
@@ -9,9 +10,42 @@ import { cancelled } from './signals.js';
 import { siteAt, sitesOf } from './sites.js';
 import { ask, say } from './terminal.js';
 
+/** These identify a visitor, and are never a login. */
+const ANALYTICS = /^(_ga|_gid|_gcl|_fbp|_hj|_pk_|_cl[cs]k|_uet|__cf|_cf|ajs_|amp_|mp_|optanon)/i;
+
 /** What a state has of some sites. */
 export function only(state: StorageState, sites: string[]): StorageState {
   return { ...partOf(state, (host) => sites.includes(siteAt(host))), browserContext: state.browserContext };
+}
+
+/** The sites that a login needs. */
+export interface Needs {
+  chosen: string[];
+  /** Those of them that the person has not chosen. They form a group with the others. */
+  joined: string[];
+  /** What to tell the person about an identity provider. */
+  note?: string;
+}
+
+/** Adds the sites of frames with a token, and the identity provider if the login can be nowhere else. */
+export function withNeeded(found: Found, given: string[], stored: Sites): Needs {
+  const { state, isConfirmed, framed = [], passed = [] } = found;
+  const present = given.filter((site) => sitesOf(state).includes(site));
+  // A confirmed login may be wholly in a frame. Otherwise the frame could be an advertisement on a logged-out page.
+  if (!isConfirmed && present.length === 0) return { chosen: given, joined: [] };
+  // A site that only a frame has shown cannot have another login of the person.
+  const joined = framed.filter(({ wasShown }) => !wasShown).map(({ origin }) => siteAt(origin))
+    .filter((site) => !stored.status(site).stored);
+  const hasCredential = (...sites: string[]) => credentialNames(only(state, sites)).length > 0;
+  // The last site has sent the person back. An earlier one, such as a social login behind it, is not asked again.
+  const provider = hasCredential(...given, ...joined) ? undefined : passed.find((site) => hasCredential(site));
+  // A provider's cookies open the person's other accounts, so a mere suspicion does not save them.
+  const isUnclear = stateFields(only(state, given)).some(({ name, value }) => isOpaque(value) && !ANALYTICS.test(name));
+  const note = provider && `No credential was found at ${given.join(', ')}. ` + (isUnclear
+    ? `If agents are logged out, log in again with --sites ${[...given, provider].join()}.`
+    : `The login is at ${provider}, so agents get that site.`);
+  if (provider && !isUnclear) joined.push(provider);
+  return { chosen: [...new Set([...(isConfirmed && joined.length > 0 ? present : given), ...joined])], joined, note };
 }
 
 /** Why the server would refuse these sites: it saves a group only as a whole. */

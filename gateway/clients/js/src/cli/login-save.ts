@@ -7,6 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { PSP } from '../client.js';
 import { PSPError, hasCode } from '../errors.js';
 import { besideOthers } from '../identity.js';
+import { PROGRAM } from '../program.js';
 import type { SessionApi, SiteSave } from '../sharing/api.js';
 import { ignore } from '../tabs.js';
 import { REASONS } from '../sharing/reasons.js';
@@ -72,7 +73,7 @@ export async function rescue(name: string, { state, save }: Pending, error: Erro
   await writeFile(file, JSON.stringify(state), { mode: 0o600 });
   const refresh = save.refresh ? ` --refresh "${save.refresh}"` : '';
   error.message += `\nThe state is kept in a file. ${when}, run this, and delete the file:\n` +
-    `  npx --no psp-edge login ${name} --sites ${save.sites.join()}${refresh} --from-file "${file}"`;
+    `  ${PROGRAM} login ${name} --sites ${save.sites.join()}${refresh} --from-file "${file}"`;
 }
 
 /** Returns the new version. It waits for a lock's holder, and for a cluster that is away. */

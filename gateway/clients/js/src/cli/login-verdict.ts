@@ -3,8 +3,15 @@
 import type { Snapshot } from '../sharing/api.js';
 import { EMPTY_STATE, isEmpty, isSame } from '../sharing/states.js';
 import { credentialNames } from '../sharing/credentials.js';
+import type { StorageState } from '../types.js';
 import { only } from './login-choice.js';
 import type { Found } from './login-window.js';
+
+/** Whether the person has entered a password or a code, or a site has set a new credential. */
+export function hasSignsOfLogin(before: StorageState, after: StorageState, seen: { gotSecret: boolean }): boolean {
+  const known = credentialNames(before);
+  return seen.gotSecret || credentialNames(after).some((name) => !known.includes(name));
+}
 
 /** Why the chosen sites are saved only if the person says so, even under a new name. */
 export function doubtOf({ state, window, doubt, isConfirmed }: Found, sites: string[]): string | undefined {
@@ -12,8 +19,7 @@ export function doubtOf({ state, window, doubt, isConfirmed }: Found, sites: str
   if (doubt || isConfirmed || !window || isEmpty(after)) return doubt;
   if (window.asksForSecret) return 'the page still asked for a password or a code';
   if (isSame(before, after)) return `nothing has changed at ${sites.join(', ')} since the page was opened`;
-  const known = credentialNames(before);
-  if (window.gotSecret || credentialNames(after).some((name) => !known.includes(name))) return undefined;
+  if (hasSignsOfLogin(before, after, window)) return undefined;
   return 'no password or code was entered, and the site has set no new credential';
 }
 

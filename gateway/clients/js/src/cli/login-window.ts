@@ -16,8 +16,10 @@ import { EMPTY_STATE, hostOf } from '../sharing/states.js';
 import { Traffic } from '../sharing/traffic.js';
 import { bounded, ignore, unload, withPage } from '../tabs.js';
 import type { StorageState } from '../types.js';
-import { lastTabClosed, startPrivate } from './chromium.js';
+import { focusPage, lastTabClosed, startPrivate } from './chromium.js';
 import { LastKnown } from './login-last-known.js';
+import { Trail } from './login-trail.js';
+import { hasSignsOfLogin } from './login-verdict.js';
 import { cancelled, unlessCancelled } from './signals.js';
 import { siteAt } from './sites.js';
 import { ask } from './terminal.js';
@@ -29,6 +31,7 @@ const POLL_MS = 200;
 const LOOK_TIMEOUT_MS = 2_000;
 /** A page may store its tokens a moment after it shows that it is logged in. */
 const QUIET_MS = 500;
+const SECRET_FIELD = 'input[type=password], input[autocomplete=one-time-code]';
 /** Reports whether a tab shows a field for a secret, and input into one. A closed tab cannot be asked. */
 const REPORT_SECRET_FIELDS = `{
   const secret = 'input[type=password], input[autocomplete$=-password], input[autocomplete=one-time-code]';
@@ -37,7 +40,7 @@ const REPORT_SECRET_FIELDS = `{
 if (self === top) {
   let reported;
   const look = () => {
-    const fields = document.querySelectorAll('input[type=password], input[autocomplete=one-time-code]');
+    const fields = document.querySelectorAll('${SECRET_FIELD}');
     const asks = [...fields].some((it) => it.checkVisibility({ visibilityProperty: true, opacityProperty: true }));
     if (asks !== reported) pspEdgeAsksForSecret((reported = asks));
   };
@@ -55,10 +58,14 @@ export interface Found extends Reading {
   framed?: { origin: string; wasShown: boolean }[];
   /** Whether a page has shown `until`, and the whole login was read. */
   isConfirmed?: boolean;
+  /** The page that has shown `until`, or else the last one that asks for no secret. */
+  ending?: { url: string; isPosted?: boolean };
+  /** The sites through which a confirmed login has led, the latest first. */
+  passed?: string[];
   /** Why this may not be a whole login. */
   doubt?: string;
   /** What a new window has seen. */
-  window?: Secrets & {
+  window?: Omit<Secrets, 'otherTabs'> & {
     /** The state before the person began. */
     first?: StorageState;
   };
@@ -69,14 +76,22 @@ interface Secrets {
   asksForSecret: boolean;
   /** Whether the person has entered one. */
   gotSecret: boolean;
+  /** Those of these tabs that ask for none. */
+  otherTabs: Page[];
+}
+
+/** What shows that the person is logged in. */
+export interface Sign {
+  until?: string;
+  /** Whether `until` is that of an earlier login. The site may have changed since, so its absence is no doubt. */
+  isStored: boolean;
 }
 
 /** The settings of `fromWindow`. */
-export interface WindowOptions {
+export interface WindowOptions extends Sign {
   launch: LaunchOptions;
   /** Stands in for storage that cannot be read. */
   stored: () => Promise<{ state: StorageState }>;
-  until?: string;
   isInteractive: boolean;
   signal?: AbortSignal;
   tell: (text: string) => void;
@@ -97,10 +112,12 @@ function boundSites(context: BrowserContext): Promise<string[]> {
   return bounded(read().catch(read), STEP_TIMEOUT_MS).catch(() => []);
 }
 
-async function shows(pages: Page[], selector: string): Promise<boolean> {
-  const counts = pages.flatMap((page) => page.frames()).map((frame) =>
-    bounded(frame.locator(selector).filter({ visible: true }).count(), LOOK_TIMEOUT_MS).catch(() => 0));
-  return (await Promise.all(counts)).some((count) => count > 0);
+async function tabWith(selector: string | undefined, pages: Page[]): Promise<Page | undefined> {
+  if (selector === undefined) return undefined;
+  const frames = pages.flatMap((page) => page.frames());
+  const counts = await Promise.all(frames.map((frame) =>
+    bounded(frame.locator(selector).filter({ visible: true }).count(), LOOK_TIMEOUT_MS).catch(() => 0)));
+  return frames.find((_, index) => counts[index])?.page();
 }
 
 async function watchSecretFields(context: BrowserContext): Promise<() => Secrets> {
@@ -112,7 +129,10 @@ async function watchSecretFields(context: BrowserContext): Promise<() => Secrets
   await context.exposeBinding('pspEdgeGotSecret', () => void (gotSecret = true));
   await context.addInitScript(REPORT_SECRET_FIELDS);
   const pages = () => (context.pages().length > 0 ? context.pages() : lastClosed);
-  return () => ({ gotSecret, asksForSecret: pages().every((page) => asks.get(page)) });
+  return () => {
+    const otherTabs = pages().filter((page) => !asks.get(page));
+    return { gotSecret, asksForSecret: otherTabs.length === 0, otherTabs };
+  };
 }
 
 /** Bare words are a valid selector, but of tags. */
@@ -121,21 +141,30 @@ function described(selector: string): string {
   return isWords ? `an element <${selector}> (for words, write --until "text=${selector}")` : selector;
 }
 
-/** Returns whether a page has shown `until`. */
-async function awaitPerson(context: BrowserContext, closed: Promise<void>, options: WindowOptions): Promise<boolean> {
-  const { until, isInteractive, tell } = options;
+/** Returns the tab that has shown `until`. `hasBegun` tells whether the person can be logged in yet. */
+async function awaitPerson(
+  context: BrowserContext,
+  { closed, hasBegun }: { closed: Promise<void>; hasBegun: () => Promise<boolean> },
+  { until, isStored, isInteractive, tell }: WindowOptions,
+): Promise<Page | undefined> {
   const done = new AbortController();
   void closed.then(() => done.abort());
-  if (until !== undefined) tell(`Log in in the window. It closes when it shows ${described(until)}.`);
-  else if (!isInteractive) tell('Log in in the window, and then close it.');
-  else {
-    void ask('Log in in the window. Then close it, or press Enter here.\n', done.signal)
-      .then((line) => line !== undefined && done.abort());
+  const byHand = isInteractive ? 'close it, or press Enter here' : 'close it';
+  if (until === undefined) tell(`Log in in the window. Then ${byHand}.`);
+  else if (!isStored) tell(`Log in in the window. It closes when it shows ${described(until)}.`);
+  else tell(`Log in in the window. It closes when it shows the stored selector ${until}. If it stays open, ${byHand}.`);
+  if (isInteractive && (until === undefined || isStored)) {
+    void ask('', done.signal).then((line) => line !== undefined && done.abort());
   }
   try {
     for (const end = performance.now() + LOGIN_TIMEOUT_MS; ; await sleep(POLL_MS)) {
-      if (until !== undefined && (await shows(context.pages(), until))) return true;
-      if (done.signal.aborted) return false;
+      const tab = await tabWith(until, context.pages());
+      if (tab && !isStored) return tab;
+      if (tab && !(await hasBegun())) {
+        tell(`The window shows ${until} before the login, so it will stay open. When you are logged in, ${byHand}.`);
+        until = undefined;
+      } else if (tab && !(await tabWith(SECRET_FIELD, [tab]))) return tab;
+      if (done.signal.aborted) return undefined;
       if (performance.now() < end) continue;
       const message = 'The login was not done within an hour, so nothing was saved. Log in again.';
       throw new PSPError(message, { code: 'login_unfinished' });
@@ -146,10 +175,11 @@ async function awaitPerson(context: BrowserContext, closed: Promise<void>, optio
 }
 
 async function observe(context: BrowserContext, url: string, options: WindowOptions): Promise<Found> {
-  const { until } = options;
+  const { until, isStored } = options;
+  const required = isStored ? undefined : until;
   await mirror(context, { everywhere: true });
   const secrets = await watchSecretFields(context);
-  const traffic = new Traffic();
+  const [traffic, trail] = [new Traffic(), new Trail(context, siteAt(url))];
   passRequests(context, traffic);
   const [requests, known, page] = [traffic.record(context), new LastKnown(context), await context.newPage()];
   const [closed, proving] = [lastTabClosed(context), new Set<string>()];
@@ -162,10 +192,11 @@ async function observe(context: BrowserContext, url: string, options: WindowOpti
     options.tell("This browser denies storage to another site's frame. If the login needs that, it is not portable.");
   };
   context.on('weberror', nameDenial);
-  await page.locator(options.until ?? 'html').count().catch(() => {
-    throw invalid(`The selector "${options.until}" is invalid: use CSS, or a text as in "text=Sign out".`);
+  await page.locator(required ?? 'html').count().catch(() => {
+    throw invalid(`The selector "${required}" is invalid: use CSS, or a text as in "text=Sign out".`);
   });
   const browserContext = await readIdentity(context, STEP_TIMEOUT_MS);
+  await focusPage(page);
   await page.goto(url, { waitUntil: 'commit' }).catch((failure: unknown) => {
     const why = /net::\w+/.exec(String(failure))?.[0];
     // The person can answer a question about a certificate or a password, or wait for a slow site.
@@ -174,13 +205,25 @@ async function observe(context: BrowserContext, url: string, options: WindowOpti
     throw new PSPError(`Cannot open ${redacted(url)} (${why}). ${advice}`, { code: 'site_failed' });
   });
   await page.waitForLoadState('load', { timeout: LOOK_TIMEOUT_MS }).catch(ignore);
-  const first = until === undefined ? await readStorage({ context }, [], LOOK_TIMEOUT_MS).catch(ignore) : undefined;
-  const isShown = await awaitPerson(context, closed, options);
+  const first = required ? undefined : (await readStorage({ context }, [], LOOK_TIMEOUT_MS).catch(ignore))?.state;
+  const hasBegun = async () => {
+    await known.look();
+    const state = known.over(EMPTY_STATE);
+    return hasSignsOfLogin(first ?? state, state, secrets());
+  };
+  const shown = await awaitPerson(context, { closed, hasBegun }, options);
+  const shownAt = shown?.url();
   await known.look();
   options.tell('Reading the login. If a window appears, leave it open.');
   await traffic.rest(context, QUIET_MS);
   await known.look();
-  const window = { ...secrets(), first: first?.state };
+  const { otherTabs, ...window } = { ...secrets(), first };
+  // A page may show the selector before it leaves the address of its callback.
+  const last = shown
+    ? ((await tabWith(until, [shown]))?.url() ?? shownAt)
+    : otherTabs.map((tab) => tab.url()).findLast((it) => siteAt(it) === siteAt(url));
+  const ending = last === undefined ? undefined : { url: last, isPosted: trail.isPosted(last) };
+  const passed = shown && trail.sitesOf(shown);
   const { visited, requested: urls } = seenIn(requests);
   const requested = [...new Set(urls.map(hostOf))];
   const framed = framesWithoutToken(await askFrames(context, READ_FRAME), EMPTY_STATE)
@@ -197,9 +240,9 @@ async function observe(context: BrowserContext, url: string, options: WindowOpti
     const state = known.over((await options.stored()).state);
     return { state: { ...state, browserContext }, seen: [], warnings: [], bound, doubt, requested };
   }
-  const doubt = until && !isShown ? `the window was closed before it showed ${described(until)}` : undefined;
+  const doubt = required && !shown ? `the window was closed before it showed ${described(required)}` : undefined;
   const state = { ...reading.state, browserContext };
-  return { ...reading, state, bound, doubt, window, isConfirmed: isShown, framed, requested };
+  return { ...reading, state, bound, doubt, window, isConfirmed: Boolean(shown), framed, requested, ending, passed };
 }
 
 /** Opens a window, waits for the person, and ends the browser. */
@@ -214,18 +257,21 @@ export async function fromWindow(url: string, options: WindowOptions): Promise<F
 }
 
 /** Reads a running browser, and leaves it as it is. `origins` are read also if no tab has shown them. */
-export function fromRunning(address: string, origins: string[], until?: string): Promise<Found> {
+export function fromRunning(address: string, origins: string[], { until, isStored }: Sign): Promise<Found> {
   const host = /^\d+$/.test(address) ? `127.0.0.1:${address}` : address;
   return withTarget(host.includes('://') ? host : `http://${host}`, STEP_TIMEOUT_MS, async (target) => {
     const sites = [...new Set(origins.map(siteAt))];
     const tabs = target.context.pages().filter((page) => sites.includes(siteAt(page.url())));
-    const isConfirmed = until !== undefined && (await shows(tabs, until));
-    const doubt = until && !isConfirmed ? `no tab of ${sites.join(', ')} shows ${described(until)}` : undefined;
+    const shown = await tabWith(until, tabs);
+    const tab = shown ?? tabs.at(-1);
+    const isForm = tab && (isStored || !shown) && (await tabWith(SECRET_FIELD, [tab]));
+    const [isConfirmed, ending] = [shown !== undefined && !isForm, tab && !isForm ? { url: tab.url() } : undefined];
+    const doubt = until && !isStored && !shown ? `no tab of ${sites.join(', ')} shows ${described(until)}` : undefined;
     const browserContext = await readIdentity(target.context, STEP_TIMEOUT_MS);
     const reading = await readStorage(target, origins, STEP_TIMEOUT_MS);
     const bound = await boundSites(target.context);
     const framed = framesWithoutToken(await askFrames({ pages: () => tabs }, READ_FRAME), EMPTY_STATE)
       .map((origin) => ({ origin, wasShown: true }));
-    return { ...reading, state: { ...reading.state, browserContext }, bound, doubt, isConfirmed, framed };
+    return { ...reading, state: { ...reading.state, browserContext }, bound, doubt, isConfirmed, framed, ending };
   });
 }

@@ -11,10 +11,11 @@ import { hasRefreshToken } from '../sharing/credentials.js';
 import { hostOf } from '../sharing/states.js';
 import type { StorageState } from '../types.js';
 import { launchOptions } from './chromium.js';
-import { askForSites, askToReplace, groupProblem, notPortable, only, savable } from './login-choice.js';
+import { remember, storedPage, storedSelector } from './login-check.js';
+import { askForSites, askToReplace, groupProblem, notPortable, only, savable, withNeeded } from './login-choice.js';
 import { inDoubt, rescue, savePatiently } from './login-save.js';
 import { doubtOf, stillWorking } from './login-verdict.js';
-import { type Found, fromRunning, fromWindow } from './login-window.js';
+import { type Found, type Sign, fromRunning, fromWindow } from './login-window.js';
 import { writableSession } from './session.js';
 import { aborted, interruption, unlessCancelled } from './signals.js';
 import { parseSites, parseUrl, siteAt, sitesOf } from './sites.js';
@@ -24,7 +25,7 @@ import { connect, hasTerminal, say } from './terminal.js';
 export interface LoginOptions {
   /** The sites to save. Default: that of the URL, with the others of its stored group. */
   sites?: string[];
-  /** A selector that shows that the person is logged in. Without it, the login is a guess. */
+  /** A selector that shows that the person is logged in. Default: the stored one. Without any, it is a guess. */
   until?: string;
   /** A glob for the URL of the refresh request. It is stored with the sites. */
   refresh?: string;
@@ -61,12 +62,12 @@ async function fromFile(path: string): Promise<Found> {
 }
 
 /** A running browser does not list its origins. So these are read: the given, the stored and the usual ones. */
-async function copyRunning(address: string, given: string[], stored: StorageState, until?: string): Promise<Found> {
+async function copyRunning(address: string, given: string[], stored: StorageState, sign: Sign): Promise<Found> {
   const sites = given.map(siteAt);
   const usual = sites.filter((site) => /\.[a-z]+$/.test(site)).map((site) => `https://www.${site}`);
   const known = only(stored, sites).origins.map(({ origin }) => origin);
   const origins = [...given, ...usual, ...known].map((it) => new URL(parseUrl(it)).origin);
-  const found = await fromRunning(address, origins, until);
+  const found = await fromRunning(address, origins, sign);
   // Stored sessionStorage alone would pass for a login of this browser.
   return { ...found, ...keepingUnseen(found, only(stored, sitesOf(found.state))) };
 }
@@ -89,22 +90,27 @@ export async function logInByHand(
   url: string | undefined,
   options: LoginOptions = {},
 ): Promise<LoggedIn> {
-  const { until, refresh, signal, isInteractive = false, tell = say } = options;
+  const { refresh, signal, isInteractive = false, tell = say } = options;
   const isFile = options.fromFile !== undefined;
   const opensWindow = options.fromCdp === undefined && !isFile;
-  if (url === undefined && (opensWindow || !options.sites)) {
-    throw invalid(opensWindow ? 'Give a name and a URL, as in `login shop shop.example`.' : 'Give --sites, or a URL.');
-  }
+  if (url === undefined && !opensWindow && !options.sites) throw invalid('Give --sites, or a URL.');
   if (name.includes('/')) throw invalid('The name looks like a URL. The name comes first: `login NAME URL`.');
-  const start = url === undefined ? '' : parseUrl(url);
+  let start = url === undefined ? '' : parseUrl(url);
   const named = options.sites && parseSites(options.sites);
   checkUseOptions({ refresh });
   const launch = opensWindow ? launchOptions({ browser: options.browser, headless: false }) : {};
   const warnings: string[] = [];
   const api = await unlessCancelled(writableSession(psp, name, (warning) => warnings.push(warning)), signal);
   const stored = await unlessCancelled(api.load(), signal);
-  let chosen = named ?? (opensWindow ? stored.sites.withGroups([siteAt(start)]) : [siteAt(start)]);
-  const problem = groupProblem(chosen, stored.sites);
+  if (!start && opensWindow) {
+    start = parseUrl(storedPage(name, stored.sites));
+    tell(`Opening ${start}, the stored page of "${name}".`);
+  }
+  const home = start || parseUrl(options.sites?.[0] ?? '');
+  const until = options.until ?? (isFile ? undefined : storedSelector(stored.sites, home));
+  const sign = { until, isStored: until !== options.until };
+  const wanted = named ?? (opensWindow ? stored.sites.withGroups([siteAt(start)]) : [siteAt(start)]);
+  const problem = groupProblem(wanted, stored.sites);
   if (problem) throw invalid(problem);
 
   // Another login may be saved while the window is open.
@@ -113,16 +119,17 @@ export async function logInByHand(
   if (options.fromFile !== undefined) found = await fromFile(options.fromFile);
   else if (options.fromCdp !== undefined) {
     const given = [start, ...(options.sites ?? [])].filter(Boolean);
-    found = await unlessCancelled(copyRunning(options.fromCdp, given, stored.state, until), signal);
-  } else found = await fromWindow(start, { launch, stored: latest, until, isInteractive, signal, tell });
+    if (sign.isStored) tell(`Looking for the stored selector ${until}.`);
+    found = await unlessCancelled(copyRunning(options.fromCdp, given, stored.state, sign), signal);
+  } else found = await fromWindow(start, { launch, stored: latest, ...sign, isInteractive, signal, tell });
 
-  // A site that only a frame has shown cannot have another login of the person.
-  const joined = (found.framed ?? []).filter(({ wasShown }) => !wasShown && !named).map(({ origin }) => siteAt(origin))
-    .filter((site) => !stored.sites.status(site).stored);
+  if (sign.isStored && !found.isConfirmed) {
+    tell(`The stored selector ${until} did not confirm the login. If the site has changed, give a new --until.`);
+  }
+  const needs = named ? undefined : withNeeded(found, wanted, stored.sites);
+  if (needs?.note) tell(needs.note);
+  let chosen = needs?.chosen ?? wanted;
   const present = sitesOf(found.state);
-  // A confirmed login may be wholly in a frame. Otherwise the frame could be an advertisement on a logged-out page.
-  if (found.isConfirmed && joined.length > 0) chosen = chosen.filter((site) => present.includes(site));
-  chosen = [...new Set([...chosen, ...joined])];
   const doubt = doubtOf(found, chosen);
   const hasChosen = chosen.some((site) => present.includes(site));
   const isSettled = (named || found.isConfirmed) && !doubt && hasChosen;
@@ -137,7 +144,7 @@ export async function logInByHand(
 
   const sites = savable(found, chosen, stored.sites);
   const state = only(found.state, sites);
-  const group = joined.some((site) => sites.includes(site)) && sites.length > 1 ? sites : undefined;
+  const group = needs?.joined.some((site) => sites.includes(site)) && sites.length > 1 ? sites : undefined;
   // A running browser may have the very token that an interrupted refresh has spent.
   const save = { sites, refresh, group, isNewLogin: opensWindow };
   // The command with the file is the person's answer to a refusal.
@@ -158,14 +165,12 @@ export async function logInByHand(
       throw new PSPError('Cancelled before the cluster confirmed the save.', { code: 'cancelled' });
     }),
   ]);
-  // A guess must not take the mark from an earlier version: a rollback to `last-good` undoes a wrong guess.
-  const home = start ? siteAt(start) : (chosen[0] ?? '');
+  await remember(api, { found, start: home, until, sites, version, before: stored.sites });
   if (!found.isConfirmed) warnings.push('The login is unconfirmed, so try it. Only --until confirms a login.');
-  else if (sites.includes(home)) {
-    await psp.report(name, { site: home, status: 'ok', version })
-      .catch(({ message }: Error) => warnings.push(`The version was not marked as good. ${message}`));
-  }
-  const unsaved = chosen.filter((site) => !sites.includes(site));
+  // The page has shown that it needs no state of its own.
+  const isStateless = (site: string) =>
+    found.isConfirmed && site === siteAt(found.ending?.url ?? '') && !present.includes(site);
+  const unsaved = chosen.filter((site) => !sites.includes(site) && !isStateless(site));
   warnings.push(...warningsOf(found, chosen, unsaved));
   if (hasRefreshToken(state) && options.fromCdp !== undefined) {
     warnings.push('The browser keeps the same refresh token. If that works only once, close the site there for good.');

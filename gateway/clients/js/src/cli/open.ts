@@ -7,7 +7,7 @@ import type { Download } from 'playwright-core';
 import { invalid } from '../errors.js';
 import { ignore } from '../tabs.js';
 import { redacted } from '../sharing/reasons.js';
-import { lastTabClosed, launchOptions, startPrivate } from './chromium.js';
+import { focusPage, lastTabClosed, launchOptions, startPrivate } from './chromium.js';
 import { type KeepOptions, KeptLogin } from './kept-login.js';
 import { interruption } from './signals.js';
 import { parseUrl, siteAt } from './sites.js';
@@ -44,7 +44,9 @@ export async function open(name: string, url: string | undefined, options: KeepO
     await login.run(started, signal, async () => {
       const { context } = started;
       context.on('page', (page) => page.on('download', (download) => void keepDownload(download).catch(ignore)));
-      (await context.newPage()).goto(address).catch((failure: unknown) => {
+      const page = await context.newPage();
+      await focusPage(page);
+      page.goto(address).catch((failure: unknown) => {
         const why = /net::(?!ERR_ABORTED)\w+/.exec(String(failure))?.[0];
         if (why) say(`warning: Cannot open ${redacted(address)} (${why}). ${start ? 'Check the address.' : GIVE_URL}`);
       });

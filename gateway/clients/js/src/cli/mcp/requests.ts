@@ -50,8 +50,8 @@ function unfinished({ site, command, error, before }: LoginRequest): Progress {
     return { status: 'waiting', next: mayWork ? first + next : next };
   }
   if (!hasCode(error, ...NO_WINDOW)) return { ...failed(error.message), command };
-  const next = 'Ask the person to run `command` on a computer with a screen, in the folder where psp-edge is ' +
-    'installed, with PSP_ENDPOINT and PSP_API_KEY set. Call wait_for_login.';
+  const next = 'Ask the person to run `command` on a computer with a screen, where psp-edge is ' +
+    'installed (with npm, in that folder), with PSP_ENDPOINT and PSP_API_KEY set. Call wait_for_login.';
   return { status: 'waiting', reason: error.message, command, next };
 }
 
@@ -130,8 +130,10 @@ export class LoginRequests {
   async #progressOf(request: LoginRequest): Promise<Progress> {
     const { name, site, saved } = request;
     const now = (request.seen = await this.#inspect(name));
-    const isUsable = now.anyInGroup(site, ({ stored }) => stored) &&
-      !now.anyInGroup(site, ({ health }) => health === 'needs_login');
+    // A confirmed login may have all of its state at its identity provider.
+    const holder = saved && !saved.sites.includes(site) ? (saved.sites[0] ?? site) : site;
+    const isUsable = now.anyInGroup(holder, ({ stored }) => stored) &&
+      !now.anyInGroup(holder, ({ health }) => health === 'needs_login');
     if (saved?.unsaved.includes(site)) return failed(`${site} was not saved. ${saved.warnings.join(' ')}`);
     if (saved && !isUsable) return failed(`The person's login was saved, but ${site} needs a login again.`);
     if (saved) return { status: 'renewed', ...saved, next: 'Reload the site, and check that you are logged in.' };
