@@ -23,7 +23,8 @@ const psp = new PSP(); // Reads PSP_ENDPOINT and PSP_API_KEY.
 const COMMAND = `# The psp-edge command
 
 The [npm package](../../gateway/clients/js/README.md) installs this command. Run it as \`npx --no psp-edge\` in the
-folder where you installed the package. [Log in by hand](../guides/log-in-by-hand.md) and
+folder where you installed the package. The [Python package](../../gateway/clients/python/README.md#commands) installs
+it as \`psp-edge\`. [Log in by hand](../guides/log-in-by-hand.md) and
 [Import and export](../guides/import-and-export.md) show it in use, and [Command line](command-line.md) lists the exit
 codes.`;
 

@@ -1,6 +1,7 @@
 """The child process that runs the engine: its ways to the browser and the cluster, and its end."""
 
 import os
+import re
 import select
 import signal
 import socket
@@ -70,6 +71,12 @@ def secure_endpoint(network: Any, monkeypatch: pytest.MonkeyPatch) -> Iterator[s
 
 
 class TestSynchronous:
+    def test_the_program_has_the_authorities_of_python(self, shop: Shop, secure_endpoint: str) -> None:
+        env = {**os.environ, "PSP_ENDPOINT": secure_endpoint, "PATH": "", "NODE_OPTIONS": "--require=/missing"}
+        env.pop("NODE_EXTRA_CA_CERTS", None)
+        said = subprocess.check_output([sys.executable, "-m", "psp_edge", "why", shop.name], env=env, text=True)
+        assert re.search(rf"python\S* -m psp_edge \w+ {shop.name}", said)
+
     def test_a_binding_is_undone_and_that_of_the_user_stays(self, browser: Browser, shop: Shop) -> None:
         with PSP().use(shop.name, browser):
             pass

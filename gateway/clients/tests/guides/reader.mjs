@@ -80,9 +80,10 @@ export class Reader {
     Object.assign(this.env, { PATH: `${this.home}:${process.env.PATH}`, REPOSITORY: this.clone });
     const installs = process.env.RARE && blocksOf(this.page).some(({ code }) => code.includes('$REPOSITORY'));
     if (installs) {
-      const source = join(CLIENTS, this.language);
       const filter = (path) => !/\/(node_modules|dist)$/.test(path);
-      await cp(source, join(this.clone, 'gateway/clients', this.language), { recursive: true, filter });
+      for (const name of ['js', 'python']) {
+        await cp(join(CLIENTS, name), join(this.clone, 'gateway/clients', name), { recursive: true, filter });
+      }
       this.env.PYTHONPATH = '';
     }
     if (!installs || this.language === 'python') await linkPackages(this.home);

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { constants } from 'node:os';
 import { spawn } from 'cross-spawn';
 import type { CDPSession, LaunchOptions } from 'playwright-core';
-import { hasCode, invalid } from '../errors.js';
+import { hasCode, invalid, members } from '../errors.js';
 import { bounded, ignore } from '../tabs.js';
 import { CdpAddress, START_WAIT_MS, tabsOf } from './cdp-address.js';
 import { type Started, launchOptions, startDebuggable } from './chromium.js';
@@ -23,13 +23,22 @@ export interface BrowserOptions extends KeepOptions {
   headed?: boolean;
 }
 
+/** The variables as the user has set them. The Python package changes some to start this program. */
+function originalEnvironment(): NodeJS.ProcessEnv {
+  const { PSP_EDGE_ORIGINAL_ENV = '{}', ...env } = process.env;
+  for (const [name, value] of Object.entries(members(PSP_EDGE_ORIGINAL_ENV))) {
+    env[name] = typeof value === 'string' ? value : undefined;
+  }
+  return env;
+}
+
 /** Starts a command on this process's input and output. `ended` has its exit code, as a shell reports it. */
 async function startCommand(command: string[], url: string) {
   const [program = '', ...rest] = command.map((word) => word.replaceAll('{cdp}', url));
   const env = {
     // The command starts before the browser, and @playwright/mcp would give up sooner than the address does.
     PLAYWRIGHT_MCP_CDP_TIMEOUT: String(2 * START_WAIT_MS),
-    ...process.env,
+    ...originalEnvironment(),
     PSP_CDP_URL: url,
     // An agent with a key could read every other login.
     PSP_ENDPOINT: process.env.PSP_ENDPOINT?.replace(/\/k\/[^/,]*/g, ''),

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { PSP } from '../client.js';
 import { NotLoggedInError, hasCode } from '../errors.js';
 import { identityOf } from '../identity.js';
+import { PROGRAM } from '../program.js';
 import type { SessionApi, Sites, Snapshot } from '../sharing/api.js';
 import { changes } from '../sharing/changes.js';
 import { onlySite } from '../sharing/protocol/copy.js';
@@ -113,7 +114,7 @@ export class KeptLogin {
     const { name } = this.api;
     return names.filter((site) => problemAt(sites, site)).map((site) =>
       `Session "${name}" is not logged in to ${site}: ${problemAt(sites, site)}. ` +
-      `Run \`npx --no psp-edge login ${name} URL\`.`);
+      `Run \`${PROGRAM} login ${name} URL\`.`);
   }
 
   /** Loads the login whenever it has changed, and runs a task, until that returns true or the signal aborts. */

@@ -6,7 +6,6 @@
 // | blocks, use     | run `use`, `lock` and `refresh` where Python has nested them    |
 // | browsers, bound | reach a browser over CDP                                        |
 // | network         | reaches the cluster                                             |
-// | distance        | stands in for the engine's only npm package                     |
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { HeldLock, LockOptions } from '../sharing/types.js';

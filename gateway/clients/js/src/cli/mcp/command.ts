@@ -2,6 +2,7 @@
 
 import { invalid } from '../../errors.js';
 import { checkName } from '../../names.js';
+import { PROGRAM } from '../../program.js';
 import { hostsIn } from '../../sharing/options.js';
 import { parseUrl, siteAt } from '../sites.js';
 
@@ -26,7 +27,7 @@ export function checked({ name, url, sites = [] }: Wanted): Required<Wanted> {
 /** The command for sh, zsh, fish and PowerShell that carries out a checked request. */
 export function commandFor({ name, url, sites }: Required<Wanted>): string {
   const words = ['--sites', `'${sites.join()}'`, ...(name.startsWith('-') ? ["'--'"] : []), `'${name}'`, `'${url}'`];
-  const command = `npx --no psp-edge login ${words.join(' ')}`;
+  const command = `${PROGRAM} login ${words.join(' ')}`;
   // cmd.exe does not know single quotes. It refuses a line that begins with PowerShell's call operator.
   // Without the braces, the npx.ps1 of npm 10.9.3 would take the operator for its own name, and run `npx px`.
   return process.platform === 'win32' ? `& { ${command} }` : command;

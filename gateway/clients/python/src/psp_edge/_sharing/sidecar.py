@@ -4,7 +4,6 @@ Two threads serve its pipes, so it works whatever the user's thread or event loo
 """
 
 import atexit
-import importlib
 import io
 import itertools
 import json
@@ -17,17 +16,14 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import Path
 from queue import SimpleQueue
 from typing import Any, cast
 
+from .. import _node
 from .._base import encode
 from .._errors import NotLoggedInError, PSPError, SessionNotFoundError, VersionMismatchError
 
-_ENGINE = Path(__file__).parents[1] / "_engine.cjs"
 _EXIT_TIMEOUT = 3
-_FOREIGN_VARIABLES = ("NODE_OPTIONS", "NODE_USE_ENV_PROXY")
-"""They are meant for other programs, and could send the API key of a request without TLS through a proxy."""
 _CLASSES = {kind.__name__: kind for kind in (NotLoggedInError, SessionNotFoundError, VersionMismatchError)}
 _FIELDS = ("code", "status", "requestId", "retryAfter", "outcomeUnknown", "sites")
 _OPTIONS = re.compile(r"(?<=`)(waitForLogin|waitSeconds|ttlSeconds|serviceWorkers|storageState|cookieJar|isVisible)\b")
@@ -87,9 +83,9 @@ class Sidecar:
         apart: dict[str, Any] = {"start_new_session": True}
         if sys.platform == "win32":
             apart = {"creationflags": subprocess.CREATE_NEW_PROCESS_GROUP | subprocess.CREATE_NO_WINDOW}
-        env = {name: value for name, value in os.environ.items() if name not in _FOREIGN_VARIABLES}
+        command, env = [node, _node.bundle("_engine.cjs")], _node.environment()
         pipe = subprocess.PIPE
-        self.process = subprocess.Popen([node, _ENGINE], stdin=pipe, stdout=pipe, bufsize=0, env=env, **apart)
+        self.process = subprocess.Popen(command, stdin=pipe, stdout=pipe, bufsize=0, env=env, **apart)
         self._stdin, self._stdout = cast(io.FileIO, self.process.stdin), cast(io.FileIO, self.process.stdout)
         for task in (self._read, self._write):
             threading.Thread(target=task, name="psp-edge engine", daemon=True).start()
@@ -161,7 +157,7 @@ def started(browser: Any, https: Callable[[Call], None]) -> Sidecar:
         if not _running or _running.process.poll() is not None:
             try:
                 package = type(browser._impl_obj).__module__.partition(".")[0]
-                node, _cli = importlib.import_module(f"{package}._impl._driver").compute_driver_executable()
+                node, _playwright = _node.driver(package)
                 _running = Sidecar(node, https)
             except (OSError, ImportError, AttributeError) as failure:
                 advice = "Run `pip install -U playwright`, or set PLAYWRIGHT_NODEJS_PATH."
