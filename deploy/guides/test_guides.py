@@ -15,6 +15,7 @@ EU = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
 US = ["10.0.1.1", "10.0.1.2", "10.0.1.3"]
 # One node is enough for a third region, and spares a small machine.
 AP = ["10.0.2.1"]
+ADD_REGION = ("Add a region", "1.", "2.", "3.", "4.", "5.")
 LOAD = "pspd session load shop --format cookie-header --url https://shop.example/"
 WAIT_FOR_LOGIN = f"until {LOAD}; do sleep 1; done"
 # What the deployment guide saves.
@@ -50,14 +51,19 @@ def test_back_up_restore_and_erase(reader: Reader) -> None:
     assert json.loads(reader.run("pspd backup verify --from s3://my-bucket/psp -o json 2>/dev/null"))["erased"] == 1
 
 
+def add_small_region(reader: Reader, name: str, number: int) -> None:
+    node = [f"10.0.{number}.1"]
+    reader.provision(node)
+    changes = {"add us": "add us --nodes 1", "in 1 2 3": "in 1"}
+    changes |= {r"\bus\b": name, r"10\.0\.1\.": f"10.0.{number}.", "region=1": f"region={number}"}
+    assert COOKIE in reader.follow("regions", *ADD_REGION, on=node, changes=changes)
+
+
 def add_two_regions(reader: Reader) -> None:
-    steps = ("Add a region", "1.", "2.", "3.", "4.", "5.")
-    reader.provision(US + AP)
-    printed = reader.follow("regions", *steps, "Replicate", on=US)
+    reader.provision(US)
+    printed = reader.follow("regions", *ADD_REGION, "Replicate", on=US)
     assert COOKIE in printed and re.search(r"1 +us +well +3", printed)
-    third = {r"\bus\b": "ap", r"10\.0\.1\.": "10.0.2.", "region=1": "region=2"}
-    third |= {"add ap": "add ap --nodes 1", "in 1 2 3": "in 1"}
-    assert COOKIE in reader.follow("regions", *steps, on=AP, changes=third)
+    add_small_region(reader, "ap", 2)
 
 
 def test_add_regions_and_lose_one(reader: Reader) -> None:
@@ -150,3 +156,21 @@ def test_recover_from_one_survivor(reader: Reader) -> None:
     reader.provision(["10.0.0.4"])
     reader.follow("scale", "Add a node", on=["10.0.0.4"])
     reader.follow("recovery", "5.")
+
+
+def test_recover_with_all_survivors(reader: Reader) -> None:
+    add_two_regions(reader)
+    reader.follow("regions", "With three")
+    reader.run("echo sid=us | pspd session save far - --url https://shop.example/ --endpoint http://10.0.1.1:7300")
+    nodes = json.loads(reader.run("curl -fsS $PSP_ADMIN/admin/v1/cluster"))["nodes"]
+    addresses = {node["id"]: node["peer"].split(":")[0] for node in nodes}
+    survivors = [addresses.pop(5), addresses.pop(6)]
+    reader.destroy(list(addresses.values()))
+    # One folder for both machines stands for copying the inventories.
+    changes = {"/var/tmp/inventories": str(reader.folder / "inventories"), r"10\.0\.1\.2": survivors[0]}
+    reader.follow("recovery", "Continue with all", on=survivors, changes=changes)
+    reader.run(f"export PSP_ENDPOINT=http://{survivors[0]}:7300")
+    assert "sid=us" in reader.run(WAIT_FOR_LOGIN.replace("load shop", "load far"))
+    assert COOKIE in reader.run(WAIT_FOR_LOGIN)
+    reader.run("until status=$(pspd region status) && [[ ! $status =~ lost ]]; do sleep 1; done")
+    reader.run("echo sid=new | pspd session save shop - --url https://shop.example/")

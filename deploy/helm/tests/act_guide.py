@@ -1,13 +1,12 @@
-"""Follows docs/operate/kubernetes.md with its own values and no load. act_credentials.py runs its last section."""
+"""Follows docs/operate/kubernetes.md with its own values and no load. Backups and secrets have their own acts."""
 
 import base64
 
-from control_plane import CORE, NAMESPACE, until
+from control_plane import until
 from guide import block, follow
 from stage import CHART, NAME, Stage
 
 FIRST = f"{NAME}-0"
-RESTORE = "Restore into a new cluster"
 
 
 def write_values(stage: Stage, added: str = "") -> None:
@@ -24,13 +23,6 @@ def the_chart_is_installed(stage: Stage) -> None:
     copy = stage.folder / "master-key"
     assert copy.read_bytes() == base64.b64decode(stage.secrets()["master-key"]["master-key"])
     assert copy.stat().st_mode & 0o077 == 0
-
-
-def the_secret_for_backups_is_created(stage: Stage) -> None:
-    """The play has no bucket, so backups stay off."""
-    (stage.folder / "backup.env").write_text("AWS_REGION=example\n")
-    follow(stage, block("Backups"))
-    assert list(stage.api.call("GET", f"{CORE}/secrets/psp-backup")["data"]) == ["AWS_REGION"]
 
 
 def a_lost_volume_is_replaced(stage: Stage) -> None:
@@ -52,29 +44,8 @@ def the_region_grows_and_shrinks(stage: Stage) -> None:
     assert stage.claims() == {f"data-{NAME}-{ordinal}" for ordinal in range(4)}
 
 
-def the_namespace_is_lost(stage: Stage) -> None:
-    """The play has no controller that empties a deleted namespace."""
-    stage.api.helm("uninstall", NAME)
-    stage.api.kubectl("delete", "statefulsets,jobs,pvc,secrets", "--all")
-    stage.api.call("DELETE", CORE)
-    stage.api.call("PUT", f"{CORE}/finalize", stage.api.call("GET", CORE) | {"spec": {}})
-    until(f"{NAMESPACE} is gone", lambda: not stage.api.find(CORE))
-
-
-def a_new_cluster_is_ready_for_a_restore(stage: Stage) -> None:
-    """Its pods have the old master key and the bucket's variables."""
-    write_values(stage, block(RESTORE, "yaml"))
-    follow(stage, block(RESTORE) + block("Install"))
-    pod = stage.machines.pod(FIRST).sandbox
-    assert (pod.volumes["master"] / "master-key").read_text() == (stage.folder / "master-key").read_text()
-    assert pod.execute("printenv", "AWS_REGION") == "example\n"
-
-
 SCENES = [
     the_chart_is_installed,
-    the_secret_for_backups_is_created,
     a_lost_volume_is_replaced,
     the_region_grows_and_shrinks,
-    the_namespace_is_lost,
-    a_new_cluster_is_ready_for_a_restore,
 ]

@@ -18,13 +18,15 @@ def block(heading: str, language: str = "sh", number: int = 1) -> str:
     return run(ROOT / "deploy/guides/block", "operate/kubernetes", heading, language, str(number))
 
 
-def follow(stage: Stage, commands: str) -> None:
-    """Runs commands in the stage's folder, which also stands for the safe. Each must succeed."""
+def follow(stage: Stage, commands: str) -> str:
+    """Returns the output of commands, which must succeed. They run in the stage's folder, which is also the safe."""
     path = f"{stage.machines.folder}/bin/new:{os.environ['PATH']}"
     variables = [f"PATH={path}", f"HOME={stage.folder}", f"KUBECONFIG={stage.api.kubeconfig}"]
+    printed = ""
     for part in re.split(f"(?m)^({EXEC}.*)", commands.replace("/media/safe", ".")):
         if part.startswith(EXEC):
             pod, command = part.removeprefix(EXEC).split(" -- ")
-            stage.machines.pod(pod).sandbox.execute(*shlex.split(command))
+            printed += stage.machines.pod(pod).sandbox.execute(*shlex.split(command))
         else:
-            run("env", "-i", f"--chdir={stage.folder}", *variables, "bash", "-c", f"{STRICT}\n{part}")
+            printed += run("env", "-i", f"--chdir={stage.folder}", *variables, "bash", "-c", f"{STRICT}\n{part}")
+    return printed

@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+import act_backups
 import act_credentials
 import act_guide
 import act_lifecycle
@@ -35,9 +36,10 @@ ACTS: dict[str, Sequence[Scene]] = {
     "credentials": act_credentials.SCENES,
     "lifecycle": act_lifecycle.SCENES,
     "guide": act_guide.SCENES,
+    "backups": act_backups.SCENES,
 }
 WITHOUT_MACHINES = {"migration"}
-WITHOUT_LOAD = {"migration", "guide"}
+WITHOUT_LOAD = {"migration", "guide", "backups"}
 
 
 def the_control_plane_starts(stage: Stage) -> None:
