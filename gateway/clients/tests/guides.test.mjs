@@ -146,6 +146,14 @@ guide('guides/share-a-login.md', { js: {}, python: {} }, async (scene) => {
   });
 });
 
+guide('guides/keep-logins-alive.md', { js: RARE }, async ({ reader, shop }) => {
+  await reader.takeFilesOf('guides/share-a-login.md');
+  await reader.shell('node agent.mjs');
+  shop.expire();
+  await reader.follow({ '--every': (run, code) => run(`grep -m1 'shop works' <(${code})`) });
+  assert.deepEqual([shop.counts.logins, shop.counts.refreshes > 0], [1, true]);
+});
+
 guide('guides/refresh-tokens.md', { js: RARE, python: RARE }, async ({ reader, shop }) => {
   await reader.takeFilesOf('guides/share-a-login.md');
   await reader.shell('node agent.mjs');
@@ -166,6 +174,7 @@ guide('guides/tests-in-ci.md', { js: {}, python: RARE }, async (scene) => {
   const { reader, shop } = scene;
   await reader.follow({
     '/api/v2/keys': async (run) => (reader.env.PSP_API_KEY = JSON.parse(await run()).key),
+    'test roles pool': (run) => process.env.RARE && run(),
     'runs-on': async (run) => {
       await rm(reader.clone, { recursive: true });
       shop.expire();

@@ -258,12 +258,13 @@ test("Playwright Test has the whole login, and the test's own options win", RARE
   const copy = join(cwd, 'node_modules/psp-edge');
   for (const it of ['package.json', 'dist']) await cp(join(CLIENTS, 'js', it), join(copy, it), { recursive: true });
   await symlink(join(CLIENTS, 'js/node_modules'), join(copy, 'node_modules'));
+  const expected = { ...ADA, locale: 'fr', viewport: { width: 1280, height: 720 } };
   await writeFile(join(cwd, 'whole.spec.mjs'), `import { expect, test } from 'psp-edge/test';
     test.use(${JSON.stringify({ login: name, locale: 'fr', launchOptions: { executablePath } })});
     test('whole', async ({ page }) => {
       await page.goto('${site.url}');
       await page.getByText('Sign out').waitFor();
-      expect(await page.evaluate(() => ${IDENTITY})).toEqual(${JSON.stringify({ ...ADA, locale: 'fr' })});
+      expect(await page.evaluate(() => ${IDENTITY})).toEqual(${JSON.stringify(expected)});
     });`);
   const output = await run(['node', 'node_modules/@playwright/test/cli.js', 'test'], { cwd, env: cluster.env });
   assert.match(output, /1 passed/);

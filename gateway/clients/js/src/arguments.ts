@@ -36,7 +36,7 @@ export const OPTIONS = {
   cookieJar: { create: 'true or false' },
   changes: { since: 'a string' },
   rollback: { sites: 'a list of strings', force: 'true or false', ifMatch: 'a string' },
-  report: { site: 'a string', status: ['ok', 'needs_login'], version: 'a string' },
+  report: { site: 'a string', status: ['ok', 'needs_login', 'unknown'], version: 'a string', url: 'a string' },
 } satisfies Record<string, Rules>;
 /** The options for which null stands for the default. */
 const NULLABLE = ['version'];

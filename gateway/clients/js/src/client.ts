@@ -13,9 +13,9 @@ import { checkName } from './names.js';
 import { type Content, RunningBrowsers } from './running-browsers.js';
 import { type Connection, SessionApi } from './sharing/api.js';
 import { Sharing } from './sharing/index.js';
-import { use } from './sharing/playwright/use.js';
+import { lease, use } from './sharing/playwright/use.js';
 import type {
-  AnyContext, HeldLock, LockOptions, RefreshOptions, Renew, Report, Reported, UseArguments,
+  AnyContext, HeldLock, LeaseArguments, LockOptions, RefreshOptions, Renew, Report, Reported, UseArguments,
 } from './sharing/types.js';
 import { fileIn } from './source-files.js';
 import { encode, formatOf, isDetectable } from './sources.js';
@@ -65,6 +65,20 @@ export class PSP {
     checkName(name);
     if (rest.length > 1 && typeof rest[0] !== 'function') checkObject('use', rest.at(0) ?? {}, rest.slice(2));
     return (await use(this.#sharing, { name, browser, rest, timeoutMs: this.#transport.timeoutMs })) as Awaited<Result>;
+  }
+
+  /**
+   * As `use`, with any free, healthy login of a pool such as `qa.*`. It waits if there is none. No other lease gets
+   * that login until the work has ended. Throws `lock_lost` if the lease has expired in the meantime.
+   */
+  async lease<Context extends AnyContext, ContextOptions, Result>(
+    pool: string,
+    browser: { newContext(options?: ContextOptions): Promise<Context> },
+    ...rest: LeaseArguments<NoInfer<Context>, NoInfer<ContextOptions>, Result>
+  ): Promise<Awaited<Result>> {
+    if (rest.length > 1 && typeof rest[0] !== 'function') checkObject('lease', rest.at(0) ?? {}, rest.slice(2));
+    const { timeoutMs } = this.#transport;
+    return (await lease(this.#sharing, { name: pool, browser, rest, timeoutMs })) as Awaited<Result>;
   }
 
   /** Runs work while no other client can write the session. This client's writes inside the work carry the token. */

@@ -147,7 +147,7 @@ def browser_type_launch_args():
 def test_it(page):
     page.goto("{shop.url}")
     page.get_by_text("Sign out").wait_for()
-    assert page.evaluate({IDENTITY!r}) == {ADA | {"locale": "fr"}}
+    assert page.evaluate({IDENTITY!r}) == {ADA | {"locale": "fr", "viewport": {"width": 1280, "height": 720}}}
 """)
         command = [sys.executable, "-mpytest", "-ppytest_playwright.pytest_playwright", "-ppsp_edge.pytest_plugin"]
         env = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}

@@ -34,7 +34,7 @@ def test_a_worker_stays_logged_in(page: Page) -> None:
     meet("refreshed")
 
 
-@pytest.mark.psp_login(SHOP.name)
+@pytest.mark.psp_login(SHOP.name, save="all")
 def test_the_name_is_enough_and_only_a_test_that_passes_is_saved(page: Page, worker_id: str) -> None:
     page.goto("/")
     page.get_by_text("Sign out").wait_for()

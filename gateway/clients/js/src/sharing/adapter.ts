@@ -117,6 +117,8 @@ export interface Adapter {
   urlsOf(tab: Handle): Promise<string[]>;
   /** Returns the status. With `mayFail`, it waits for Chromium's error page, which would interrupt the next step. */
   goto(tab: Handle, url: string, mayFail: boolean): Promise<number | undefined>;
+  /** Whether a tab shows an element that matches a selector of Playwright. */
+  shows(tab: Handle, selector: string): Promise<boolean>;
   /** Runs a callback of the user. The result is `uncalled` if that has returned a locator or a function. */
   run(callback: 'check' | 'login', tab: Handle): Promise<boolean | 'uncalled' | undefined>;
   unload(tabs: Handle[]): Promise<unknown>;

@@ -248,10 +248,11 @@ export class Agent {
 
   /** Gives the context the stored login, and begins to follow it. */
   async #fill(): Promise<void> {
-    const { copy, driver, updates } = this.#parts;
+    const { copy, driver, settings, updates } = this.#parts;
     const isFirst = this.#openedAs === undefined;
     await updates.alone(async () => {
-      const { state } = copy.stored;
+      if (settings.isTest && copy.sites.body.id) copy.only = this.#logins.wanted;
+      const state = copy.given;
       const identity = JSON.stringify(identityOf(state) ?? {});
       if (this.#openedAs === identity) await driver.restore(state);
       else {

@@ -275,8 +275,10 @@ export class Follower {
         const observation = this.#observation(exchange, carried, reply);
         const served = sent && (await this.#served(refresh, sent.token, reply));
         this.rotations.add(observation, served);
-        // A token that the storage hides could come from a test's mock.
-        const counts = sent && reply && !(updates.copy.isIsolated && token && !updates.tokens.isOfLogin(token.value));
+        // A token that the storage hides could come from a test's mock. The site may also need a cleared cookie.
+        const { copy, cookies, tokens } = updates;
+        const isAltered = copy.isIsolated && (cookies.isAltered(holder) || (token && !tokens.isOfLogin(token.value)));
+        const counts = sent && reply && !isAltered;
         if (counts) this.#witness(refresh, reply.status, served?.answer);
         if (counts && this.#endsLogin(refresh, reply.status)) refusal = reply.status;
         else if (sent && reply && sent.token !== token?.value && leavesOrigin(request, reply)) {

@@ -1,4 +1,4 @@
-// Joins the parts of `use`, `lock`, `refresh` and `report` for one client. docs/design/engine.md lists them.
+// Joins the parts of `use`, `lease`, `lock`, `refresh` and `report` for one client. docs/design/engine.md lists them.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { SaveOptions, StorageState } from '../types.js';
@@ -7,6 +7,7 @@ import { Agent } from './agent.js';
 import { type Connection, SessionApi } from './api.js';
 import { Lock } from './lock.js';
 import { type Settings, checkFunction, checkOptions, hostsIn } from './options.js';
+import { type Attempt, Pool, type Wish } from './pool.js';
 import { type Renewal, refresh } from './renewal.js';
 import type { HeldLock, LockOptions, RefreshOptions, Renew, Report, Reported } from './types.js';
 
@@ -16,6 +17,8 @@ interface Scope {
   name: string;
   lock: Lock;
   agent?: Agent;
+  /** The lock around the agent, such as its lease. */
+  outer?: Lock;
 }
 
 /** One `use`, in either language. */
@@ -50,7 +53,7 @@ export class Sharing {
     const call = adapter.run.bind(adapter);
     adapter.run = (it, tab) => (it === 'login' ? this.#inside(name, lock, () => call(it, tab)) : call(it, tab));
     const agent = new Agent(adapter, { api, lock, settings });
-    const scope = { owner: this.#connection.transport.identity, name, lock, agent };
+    const scope = { owner: this.#connection.transport.identity, name, lock, agent, outer: this.#enclosing(name) };
     const work = () => {
       if (settings.isLent) fixtures.add(scope);
       return agents.run([...(agents.getStore() ?? []), scope], () => run.work(agent));
@@ -60,6 +63,11 @@ export class Sharing {
     } finally {
       fixtures.delete(scope);
     }
+  }
+
+  /** Runs a task inside the lock of a pool's login. */
+  lease<T>(pattern: string, wish: Wish, task: (name: string) => Promise<Attempt<T>>): Promise<T> {
+    return new Pool(this.#connection, pattern, wish).lease((name, lock) => this.#inside(name, lock, () => task(name)));
   }
 
   async lock(name: string, rest: unknown[]): Promise<unknown> {
@@ -128,7 +136,9 @@ export class Sharing {
   }
 
   #enclosing(name: string): Lock | undefined {
-    const enclosing = [...[...fixtures].filter(({ agent }) => agent?.isExclusive), ...(scopes.getStore() ?? [])];
+    const ofTests = [...fixtures].flatMap((it) =>
+      (it.agent?.isExclusive ? [it] : it.outer ? [{ ...it, lock: it.outer }] : []));
+    const enclosing = [...ofTests, ...(scopes.getStore() ?? [])];
     return enclosing.findLast((it) => this.#isOwn(it, name) && it.lock.token)?.lock;
   }
 
@@ -146,7 +156,6 @@ export class Sharing {
   }
 
   #session(name: string, options: LockOptions = {}): { api: SessionApi; lock: Lock } {
-    checkOptions(options, { ttlSeconds: 'number', waitSeconds: 'number', holder: 'string' });
     const api = new SessionApi(this.#connection, name);
     return { api, lock: new Lock(api, options, this.#enclosing(name)) };
   }

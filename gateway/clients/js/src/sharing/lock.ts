@@ -3,11 +3,10 @@
 // The server's token is the guarantee. A holder may learn late that its lock has ended, but cannot write after that.
 
 import { randomUUID } from 'node:crypto';
-import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PSPError, SessionNotFoundError, hasCode } from '../errors.js';
-import type { Granted, SessionApi } from './api.js';
-import { checkSeconds } from './options.js';
+import { type Granted, type SessionApi, processName } from './api.js';
+import { checkOptions, checkSeconds } from './options.js';
 import { Queue } from './queue.js';
 import type { HeldLock, LockOptions } from './types.js';
 
@@ -47,6 +46,15 @@ interface Turn {
   isWanted: () => boolean;
 }
 
+/** Checks the options of a lock, and adds their defaults. */
+export function checkedLock(options: LockOptions = {}): Required<LockOptions> {
+  checkOptions(options, { ttlSeconds: 'number', waitSeconds: 'number', holder: 'string' });
+  const { ttlSeconds = 30, waitSeconds = 600, holder = processName() } = options;
+  checkSeconds('ttlSeconds', ttlSeconds, 1, 600);
+  checkSeconds('waitSeconds', waitSeconds);
+  return { ttlSeconds, waitSeconds, holder };
+}
+
 /** One agent's lock. Inside the callback of an `outer` lock, it borrows that one: the borrowers take turns. */
 export class Lock {
   readonly #api: SessionApi;
@@ -67,12 +75,9 @@ export class Lock {
   #held?: Held;
 
   constructor(api: SessionApi, options: LockOptions = {}, outer?: Lock) {
-    const { ttlSeconds = 30, waitSeconds = 600, holder = `${hostname().slice(0, 100)}:${process.pid}` } = options;
-    checkSeconds('ttlSeconds', ttlSeconds, 1, 600);
-    checkSeconds('waitSeconds', waitSeconds);
     this.#api = api;
     this.#options = options;
-    this.#settings = { ttlSeconds, waitSeconds, holder };
+    this.#settings = checkedLock(options);
     this.#outer = outer;
     this.#lenders = outer ? [outer] : [];
   }
@@ -97,6 +102,11 @@ export class Lock {
   /** The token, while the lock is held. */
   get token(): string | undefined {
     return this.#held?.token;
+  }
+
+  /** The name that other agents see. */
+  get holder(): string {
+    return this.#settings.holder;
   }
 
   get #lender(): Lock | undefined {

@@ -99,7 +99,7 @@ export class Repairs {
     for (const site of sites) this.#restores.set(site, (this.#restores.get(site) ?? 0) + 1);
     debug?.(`"${api.name}": restores the stored login of ${sites.join(', ')}`);
     const has = copy.within(sites);
-    const [stored, base] = [partOf(copy.stored.state, has), partOf(copy.base, has)];
+    const [stored, base] = [partOf(copy.given, has), partOf(copy.base, has)];
     if (sparesTabs && jar && isSame({ ...stored, cookies: [] }, { ...base, cookies: [] })) {
       const old = partOf({ cookies: await jar.cookies(), origins: [] }, has).cookies;
       await jar.setCookies([...old.map((cookie) => ({ ...cookie, expires: 1 })), ...stored.cookies]);
@@ -113,7 +113,7 @@ export class Repairs {
     // The work has saved this login itself.
     const isOwn = changedPlaces(partOf(state, has), base).length > 0 && !keepsLogin(stored, base) &&
       keepsLogin(stored, partOf(state, has));
-    if (!isOwn) await driver.restore(copy.stored.state, { sites, known: copy.known });
+    if (!isOwn) await driver.restore(copy.given, { sites, known: copy.known });
     updates.restored(sites);
     for (const site of isOwn ? [] : lost) {
       api.warn(`The work's unsaved changes to ${site} are lost: a page needed a newer login, so the stored cookies ` +

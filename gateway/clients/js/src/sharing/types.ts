@@ -1,4 +1,4 @@
-// The arguments and results of `use`, `lock`, `refresh` and `report`. Playwright's types come from the caller.
+// The arguments and results of `use`, `lease`, `lock`, `refresh` and `report`. Playwright's types are the caller's.
 
 import type { StorageState } from '../types.js';
 
@@ -40,6 +40,13 @@ export interface UseOptions<Page = unknown, ContextOptions = object> {
   exclusive?: boolean;
   /** Without `login`: the seconds to wait for a person or another agent to log in. Default: 0. */
   waitForLogin?: number;
+  /**
+   * With `rotations`, only the result of `login` or `create` and its rotations are saved, and the work changes no
+   * health. Default: `all`, but `rotations` in the test fixtures.
+   */
+  save?: 'all' | 'rotations';
+  /** The names of cookies that the site rotates. `save: 'rotations'` keeps a new value of no other unknown cookie. */
+  rotating?: string[];
   /** Options for `browser.newContext`, except `storageState`. Service workers are blocked unless they allow them. */
   context?: ContextOptions;
   lock?: LockOptions;
@@ -54,6 +61,21 @@ export interface AnyContext {
 export type UseArguments<Context extends AnyContext, ContextOptions, Result> =
   | [work: (context: Context) => Result]
   | [options: UseOptions<Awaited<ReturnType<Context['newPage']>>, ContextOptions>, work: (context: Context) => Result];
+
+/** The settings of `lease`. `lock.waitSeconds` bounds the wait for a free login. */
+export interface LeaseOptions<Page = unknown, ContextOptions = object>
+  extends Omit<UseOptions<Page, ContextOptions>, 'login' | 'create' | 'waitForLogin'> {
+  /** Logs in to the account of this name. Without it, a login that has ended is skipped. */
+  login?: (page: Page, name: string) => unknown;
+}
+
+/** The arguments of `lease` after the browser. */
+export type LeaseArguments<Context extends AnyContext, ContextOptions, Result> =
+  | [work: (context: Context, name: string) => Result]
+  | [
+    options: LeaseOptions<Awaited<ReturnType<Context['newPage']>>, ContextOptions>,
+    work: (context: Context, name: string) => Result,
+  ];
 
 /** Sends the refresh request, and returns the new state. The same state says that the token was not spent. */
 export type Renew = (state: StorageState) => StorageState | Promise<StorageState>;
@@ -70,7 +92,10 @@ export interface RefreshOptions {
 /** What an agent saw at a site. */
 export interface Report {
   site: string;
-  status: 'ok' | 'needs_login';
+  /** `unknown` withdraws the site's reports. */
+  status: 'ok' | 'needs_login' | 'unknown';
+  /** The page that was visited. The report then says nothing about the site's other hosts. */
+  url?: string;
   /** The `etag` of the login that was used. The report is ignored if the login has been replaced since. */
   version?: string;
 }

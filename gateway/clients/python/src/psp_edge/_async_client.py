@@ -23,6 +23,7 @@ from ._history_types import Activity, Changes, RolledBack, StoredVersion
 from ._running_browsers import RunningBrowsers
 from ._sharing.lock import TTL, WAIT
 from ._sharing.options import UseOptions
+from ._sharing.pool import Pool
 from ._source_files import resolve
 from ._transport import send_async
 from ._types import AsyncBrowser, Context, Format, HeldLock, Loaded, LockOptions, Reported, Saved, SaveFormat, State
@@ -163,6 +164,8 @@ class AsyncPSP(AsyncCatalogClient):
         create: bool = False,
         exclusive: bool = False,
         wait_for_login: float = 0,
+        save: Literal["all", "rotations"] = "all",
+        rotating: Sequence[str] = (),
         context: Mapping[str, Any] | None = None,
         lock: LockOptions | None = None,
     ) -> AbstractAsyncContextManager[Context]:
@@ -182,6 +185,8 @@ class AsyncPSP(AsyncCatalogClient):
             create: For a block that logs in itself: without a stored login, it begins logged out.
             exclusive: Holds the lock for the whole block, so that no other agent uses the login meanwhile.
             wait_for_login: Without `login`: the seconds to wait for a person or another agent to log in.
+            save: With "rotations", only the result of `login` or `create` and its rotations are saved.
+            rotating: The names of cookies that the site rotates, for `save="rotations"`.
             context: Options for `browser.new_context`, except `storage_state`. `service_workers` defaults to "block".
             lock: The options of the method `lock`.
         """
@@ -195,9 +200,33 @@ class AsyncPSP(AsyncCatalogClient):
             create=create,
             exclusive=exclusive,
             wait_for_login=wait_for_login,
+            save=save,
+            rotating=rotating,
             context=context or {},
         )
         return self._sharing.use(name, browser, options, lock)
+
+    def lease(
+        self,
+        pool: str,
+        browser: AsyncBrowser[Context],
+        *,
+        login: Callable[[Any, str], object] | None = None,
+        lock: LockOptions | None = None,
+        **options: Any,
+    ) -> AbstractAsyncContextManager[tuple[Context, str]]:
+        """As `use`, with any free, healthy login of a pool. The block gets the context and the login's name.
+
+        No other lease gets that login until the block has ended. Raises `lock_lost` if the lease has expired earlier.
+
+        Args:
+            pool: The start of the logins' names and "*", as in "qa.*".
+            browser: A Playwright browser.
+            login: Gets a page and a name, and logs in to that account. Without it, a login that has ended is skipped.
+            lock: The options of the method `lock`. `wait_seconds` bounds the wait for a free login.
+            options: The other options of `use`, except `create` and `wait_for_login`.
+        """
+        return Pool(self._sharing, pool, UseOptions(login=login, **options), lock).lease(browser)
 
     def lock(
         self, name: str, *, ttl_seconds: float = TTL, wait_seconds: float = WAIT, holder: str | None = None
@@ -234,10 +263,24 @@ class AsyncPSP(AsyncCatalogClient):
         return await self._sharing.refresh(name, renew, site, login, lock)
 
     async def report(
-        self, name: str, *, site: str, status: Literal["ok", "needs_login"], version: str | None = None
+        self,
+        name: str,
+        *,
+        site: str,
+        status: Literal["ok", "needs_login", "unknown"],
+        version: str | None = None,
+        url: str | None = None,
     ) -> Reported:
-        """Tells the server whether a site's login works. `version` is the `etag` of the login that was used."""
-        return await self._sharing.report(name, site, status, version)
+        """Tells the server whether a site's login works.
+
+        Args:
+            name: The name of the login.
+            site: A host or URL of the site.
+            status: What you saw. "unknown" withdraws the site's reports.
+            version: The `etag` of the login that was used. The report is ignored if that has been replaced since.
+            url: The page that was visited. The report then says nothing about the site's other hosts.
+        """
+        return await self._sharing.report(name, site, status, version, url)
 
     @cached_property
     def _browsers(self) -> RunningBrowsers:

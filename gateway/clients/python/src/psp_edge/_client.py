@@ -24,6 +24,7 @@ from ._history_types import Activity, Changes, RolledBack, StoredVersion
 from ._running_browsers import RunningBrowsers
 from ._sharing.lock import TTL, WAIT
 from ._sharing.options import UseOptions
+from ._sharing.pool import Pool
 from ._sharing.runtime import Blocking
 from ._source_files import resolve
 from ._transport import send
@@ -165,6 +166,8 @@ class PSP(CatalogClient):
         create: bool = False,
         exclusive: bool = False,
         wait_for_login: float = 0,
+        save: Literal["all", "rotations"] = "all",
+        rotating: Sequence[str] = (),
         context: Mapping[str, Any] | None = None,
         lock: LockOptions | None = None,
     ) -> AbstractContextManager[Context, None]:
@@ -184,6 +187,8 @@ class PSP(CatalogClient):
             create: For a block that logs in itself: without a stored login, it begins logged out.
             exclusive: Holds the lock for the whole block, so that no other agent uses the login meanwhile.
             wait_for_login: Without `login`: the seconds to wait for a person or another agent to log in.
+            save: With "rotations", only the result of `login` or `create` and its rotations are saved.
+            rotating: The names of cookies that the site rotates, for `save="rotations"`.
             context: Options for `browser.new_context`, except `storage_state`. `service_workers` defaults to "block".
             lock: The options of the method `lock`.
         """
@@ -197,9 +202,33 @@ class PSP(CatalogClient):
             create=create,
             exclusive=exclusive,
             wait_for_login=wait_for_login,
+            save=save,
+            rotating=rotating,
             context=context or {},
         )
         return Blocking(self._sharing.use(name, browser, options, lock))
+
+    def lease(
+        self,
+        pool: str,
+        browser: Browser[Context],
+        *,
+        login: Callable[[Any, str], object] | None = None,
+        lock: LockOptions | None = None,
+        **options: Any,
+    ) -> AbstractContextManager[tuple[Context, str], None]:
+        """As `use`, with any free, healthy login of a pool. The block gets the context and the login's name.
+
+        No other lease gets that login until the block has ended. Raises `lock_lost` if the lease has expired earlier.
+
+        Args:
+            pool: The start of the logins' names and "*", as in "qa.*".
+            browser: A Playwright browser.
+            login: Gets a page and a name, and logs in to that account. Without it, a login that has ended is skipped.
+            lock: The options of the method `lock`. `wait_seconds` bounds the wait for a free login.
+            options: The other options of `use`, except `create` and `wait_for_login`.
+        """
+        return Blocking(Pool(self._sharing, pool, UseOptions(login=login, **options), lock).lease(browser))
 
     def lock(
         self, name: str, *, ttl_seconds: float = TTL, wait_seconds: float = WAIT, holder: str | None = None
@@ -236,10 +265,24 @@ class PSP(CatalogClient):
         return drive(self._sharing.refresh(name, renew, site, login, lock))
 
     def report(
-        self, name: str, *, site: str, status: Literal["ok", "needs_login"], version: str | None = None
+        self,
+        name: str,
+        *,
+        site: str,
+        status: Literal["ok", "needs_login", "unknown"],
+        version: str | None = None,
+        url: str | None = None,
     ) -> Reported:
-        """Tells the server whether a site's login works. `version` is the `etag` of the login that was used."""
-        return drive(self._sharing.report(name, site, status, version))
+        """Tells the server whether a site's login works.
+
+        Args:
+            name: The name of the login.
+            site: A host or URL of the site.
+            status: What you saw. "unknown" withdraws the site's reports.
+            version: The `etag` of the login that was used. The report is ignored if that has been replaced since.
+            url: The page that was visited. The report then says nothing about the site's other hosts.
+        """
+        return drive(self._sharing.report(name, site, status, version, url))
 
     @cached_property
     def _browsers(self) -> RunningBrowsers:

@@ -1,12 +1,14 @@
 """pytest with a shared login: a test with `@pytest.mark.psp_login("shop")` runs inside `PSP.use`.
 
 `context` and `page` of pytest-playwright get the login. Other tests need neither Playwright nor a cluster.
+A name such as "qa.*" leases a login of that pool. `save` defaults to "rotations".
 The marker `login` does the same, unless the project registers a marker of that name itself.
 """
 
 import re
-from collections.abc import Generator, Iterator
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Generator, Iterator
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from functools import partial
 from typing import Any
 from urllib.parse import urljoin
 
@@ -16,7 +18,10 @@ from ._attach import drive
 from ._client import PSP
 from ._errors import PSPError
 from ._identity import Identity, context_options, identity_of
+from ._sharing.options import UseOptions
 from ._sharing.playwright.adapter import Lent
+from ._sharing.pool import Pool
+from ._sharing.runtime import Blocking
 
 _MARKER_HELP = "(name, **options): gives `context` and `page` a login of PSP Edge"
 
@@ -47,29 +52,65 @@ def pytest_runtest_makereport(item: Any) -> Generator[None, Any, None]:
     item._psp_has_passed = report.when == "call" and report.passed
 
 
-def _context_options(request: Any) -> dict[str, Any]:
-    """The test's options for the context of a login. A recording would have the password."""
+def _configured(request: Any) -> dict[str, Any]:
+    """The test's options for a context."""
     marker = request.node.get_closest_marker("browser_context_args")
-    options = {**request.getfixturevalue("browser_context_args"), **(marker.kwargs if marker else {})}
-    return {name: value for name, value in options.items() if not name.startswith(("storage_state", "record_"))}
+    return {**request.getfixturevalue("browser_context_args"), **(marker.kwargs if marker else {})}
 
 
-def _add_context_options(request: Any, name: str, own: dict[str, Any]) -> None:
-    """A context takes these only when it is made. `use` reports a login that cannot be loaded."""
+def _options_for(request: Any, given: dict[str, Any]) -> UseOptions:
+    """`login` runs online and without a recording, which would have the password."""
+    omitted = ("storage_state", "record_", "offline")
+    context = {name: value for name, value in _configured(request).items() if not name.startswith(omitted)}
+    options = {"save": "rotations", **{name: it for name, it in given.items() if name != "lock" and it is not None}}
+    if options.get("url") and context.get("base_url"):
+        options["url"] = urljoin(context["base_url"], options["url"])
+    return UseOptions(**options, context=context)
+
+
+def _with_identity(psp: PSP, name: str, browser: Any, make_context: Callable[[], Any]) -> Any:
+    """A context takes an identity only when it is made. `use` reports a login that cannot be loaded."""
     identity: Identity = {}
     with suppress(PSPError):
-        identity = identity_of(drive(PSP()._browsers.stored(name)))
-    wanted = {"service_workers": "block", **context_options(identity, own)}
-    marker = request.node.get_closest_marker("browser_context_args")
-    options = {**(marker.kwargs if marker else {}), **{key: it for key, it in wanted.items() if own.get(key) is None}}
-    request.node.add_marker(pytest.mark.browser_context_args(**options), append=False)
+        identity = identity_of(drive(psp._browsers.stored(name)))
+    identity.pop("viewport", None)
+    new_context = partial(browser.new_context, service_workers="block")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(browser, "new_context", lambda **own: new_context(**context_options(identity, own)))
+        return make_context()
+
+
+@contextmanager
+def _logged_in(
+    request: Any, name: str, given: dict[str, Any], make_context: Callable[[], Any]
+) -> Iterator[tuple[Any, str]]:
+    psp, browser = PSP(), request.getfixturevalue("browser")
+    options, locking = _options_for(request, given), given.get("lock")
+
+    @asynccontextmanager
+    async def try_out(candidate: str, its_options: UseOptions) -> AsyncIterator[UseOptions]:
+        """pytest makes the test's context only once, so another one shows whether a pool's login works."""
+        async with psp._sharing.use(candidate, browser, its_options, locking):
+            pass
+        yield its_options
+
+    with ExitStack() as lease:
+        if isinstance(name, str) and name.endswith("*"):
+            options, name = lease.enter_context(Blocking(Pool(psp._sharing, name, options, locking).hold(try_out)))
+        context = _with_identity(psp, name, browser, make_context)
+        with suppress(_NotPassedError), Blocking(psp._sharing.use(name, Lent(browser, context), options, locking)):
+            if _configured(request).get("offline"):
+                context.set_offline(True)
+            yield context, name
+            if not getattr(request.node, "_psp_has_passed", False):
+                raise _NotPassedError
 
 
 @pytest.fixture(autouse=True)
-def _psp_login(request: Any) -> Iterator[None]:
+def _psp_login(request: Any) -> Iterator[str | None]:
     marker = next((it for it in request.node.iter_markers() if _is_ours(it, request.config)), None)
     if marker is None or not {"context", "browser_context_args"} <= set(request.fixturenames):
-        yield
+        yield None
         return
     options = dict(marker.kwargs)
     names = [*marker.args, *([options.pop("name")] if "name" in options else [])]
@@ -77,12 +118,22 @@ def _psp_login(request: Any) -> Iterator[None]:
         raise PSPError(
             f"The marker `{marker.name}` has {len(names)} names: pass one, and the options of `use` as keywords."
         )
-    context = _context_options(request)
-    if options.get("url") and context.get("base_url"):
-        options["url"] = urljoin(context["base_url"], options["url"])
-    _add_context_options(request, names[0], context)
-    browser: Any = Lent(request.getfixturevalue("browser"), request.getfixturevalue("context"))
-    with suppress(_NotPassedError), PSP().use(names[0], browser, context=context, **options):
-        yield
-        if not getattr(request.node, "_psp_has_passed", False):
-            raise _NotPassedError
+    state = _configured(request).get("storage_state")
+    if isinstance(state, dict) and not any(state.values()):
+        yield None
+        return
+    with _logged_in(request, names[0], options, lambda: request.getfixturevalue("context")) as (_context, name):
+        yield name
+
+
+@pytest.fixture
+def psp_login_name(_psp_login: str | None, context: Any) -> str | None:
+    """The name of the login that `context` has. With a pool, it is the leased one."""
+    return _psp_login
+
+
+@pytest.fixture
+def psp_open_login(request: Any, new_context: Callable[[], Any]) -> Iterator[Callable[..., tuple[Any, str]]]:
+    """A function with the marker's arguments. It opens one more context, and returns that and its login's name."""
+    with ExitStack() as opened:
+        yield lambda name, **options: opened.enter_context(_logged_in(request, name, options, new_context))

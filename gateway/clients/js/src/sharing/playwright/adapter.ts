@@ -49,14 +49,26 @@ export class PlaywrightAdapter implements Adapter {
     this.closed = this.lent && new Promise((resolve) => this.lent?.once('close', resolve));
   }
 
-  connect = () => bounded(this.browser.newBrowserCDPSession());
   read = (context: BrowserContext) => readStorage({ context }, [], this.timeoutMs);
   readIdentity = (context: BrowserContext) => readIdentity(context, this.timeoutMs);
   askFrames = askFrames;
-  newTab = (context: BrowserContext) => step('open a page', this.timeoutMs, context.newPage());
   tabsOf = (context: BrowserContext) => Promise.resolve(context.pages());
   urlsOf = (page: Page) => Promise.resolve([page, ...page.frames()].map((it) => it.url()));
   unload = (pages: Page[]) => Promise.all(pages.map(unload));
+
+  async shows(page: Page, selector: string): Promise<boolean> {
+    const counts = page.frames().filter((frame) => frame.url())
+      .map((frame) => bounded(frame.locator(selector).filter({ visible: true }).count()));
+    return (await Promise.all(counts)).some((count) => count > 0);
+  }
+
+  newTab(context: BrowserContext): Promise<Page> {
+    return step('open a page', this.timeoutMs, context.newPage());
+  }
+
+  connect(): Promise<Cdp> {
+    return bounded(this.browser.newBrowserCDPSession());
+  }
 
   async connectToTab(): Promise<Cdp | undefined> {
     const { _connection: connection } = this.browser as { _connection?: { isRemote?: () => boolean } };

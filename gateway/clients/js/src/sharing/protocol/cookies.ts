@@ -154,6 +154,13 @@ export class Cookies {
     }
   }
 
+  /** Whether the work has changed or removed a credential cookie of a site's group. */
+  isAltered(site: string): boolean {
+    const copy = this.#copy;
+    const keys = [...familiesOf(copy.part(copy.base, site).cookies).keys()];
+    return copy.isIn(copy.own, site) || keys.some((key) => this.#dropped.has(key));
+  }
+
   /** Whether a request has cookies of the login, and all of them as the context was given them. */
   isIntact({ url, headers: { cookie = '' } }: SiteRequest): boolean {
     const [sent, address] = [cookie.split('; '), new URL(url)];
@@ -220,7 +227,7 @@ export class Cookies {
   }
 
   get #stored(): Families {
-    return this.#in(this.#copy.stored.state.cookies);
+    return this.#in(this.#copy.given.cookies);
   }
 
   #in(cookies: Cookie[]): Families {

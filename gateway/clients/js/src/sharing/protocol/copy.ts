@@ -46,6 +46,8 @@ export class WorkingCopy {
   readonly excused = new Set<string>();
   /** Set while a test runs. Only what the site does to the stored credentials is then a rotation. */
   isIsolated = false;
+  /** The sites that the context gets, if not all. A test's trace records whatever its context has. */
+  only?: string[];
   /** The generation of each site's newest response that the context's pages have got. */
   readonly shown = new Map<string, number>();
   /** The sites of hosts, as the server names them. */
@@ -62,6 +64,15 @@ export class WorkingCopy {
   set sites(sites: Sites) {
     // Newer generations must come through `learn`.
     if (sites.body.version === this.stored.version) this.stored = { ...this.stored, sites };
+  }
+
+  /** What the context gets of the stored state. */
+  get given(): StorageState {
+    const { state } = this.stored;
+    if (!this.only) return state;
+    const [has, { credentials }] = [this.within(this.only), state as { credentials?: { rpId: string }[] }];
+    const passkeys = credentials && { credentials: credentials.filter(({ rpId }) => has(rpId)) };
+    return { ...state, ...partOf(state, has), ...passkeys };
   }
 
   get known(): string[] {
@@ -139,7 +150,7 @@ export class WorkingCopy {
 
   /** Notes that the context has these sites as they are stored, or all. */
   restored(only?: string[]): void {
-    const { state, version, sites } = this.stored;
+    const [state, { version, sites }] = [this.given, this.stored];
     const sets = [this.superseded, this.own, this.signedIn, this.granted, this.doubtful, this.overtaken];
     if (!only) for (const set of [...sets, this.shown, this.#followed]) set.clear();
     for (const site of only ?? sites.names) {

@@ -154,7 +154,7 @@ export class Witness {
     const [copy, host] = [this.#copy, hostOf(url)];
     if (!this.visits.has(host) && this.visits.size < MAX_VISITS) {
       const site = recordOf(copy, host)?.site ?? copy.siteOf(host);
-      if (!copy.sites.anyInGroup(site, ({ stored }) => stored)) return undefined;
+      if (!copy.sites.anyInGroup(site, ({ stored }) => stored) || copy.only?.includes(site) === false) return undefined;
       this.visits.set(host, { host, site, contacted: new Set([host]), last: { url: redacted(url) } });
     }
     return this.visits.get(host);

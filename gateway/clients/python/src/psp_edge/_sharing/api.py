@@ -21,6 +21,7 @@ _PATIENCE = 60.0
 """How long a call is repeated once the cluster has answered. To give up in the middle of a refresh costs a login."""
 _PAUSE = 0.5
 _MAX_LOADS = 3
+_MAX_URL_CHARACTERS = 512
 _PASSING = (429, 500, 502, 503, 504)
 _AFTER_ALL_GENERATIONS = 2**53 - 1
 
@@ -38,6 +39,8 @@ class SiteStatus:
         self.saved_generation: int = members.get("savedGeneration", 0)
         self.refresh_state: str = members.get("refreshState", "idle")
         self.health: Health = members.get("health", "unknown")
+        self.reason: str = members.get("reason", "none")
+        self.is_visited = bool(members.get("hosts"))
         self.refresh: list[str] = members.get("refresh", [])
         self.rotating: list[str] = members.get("rotating", [])
         self.group: list[str] = members.get("group", [])
@@ -177,9 +180,16 @@ class SessionApi:
     async def release(self, token: str) -> None:
         await self.runtime.send(self.cluster, self._request("DELETE", "/lock", token=token))
 
-    async def report(self, site: str, status: str, version: str | None) -> Sites:
+    async def report(self, site: str, status: str, version: str | None, url: str | None = None) -> Sites:
+        """An older server gets no `url`. The user, parameters and fragment of that may be secret."""
         body = {"site": site, "status": status} | ({} if version is None else {"version": version})
-        return await self._sites(self._request("POST", "/health", body))
+        page = {"url": re.sub(r"(?s)(?<=//)[^/?#]*@|[;?#].*", "", url)[:_MAX_URL_CHARACTERS]} if url else {}
+        try:
+            return await self._sites(self._request("POST", "/health", body | page))
+        except PSPError as error:
+            if not (page and error.code == "invalid_request" and re.search("unknown field|storage format", str(error))):
+                raise
+        return await self.report(site, status, version)
 
     async def site_of(self, host: str) -> str:
         """The site of a host. Only the server has the Public Suffix List."""

@@ -41,7 +41,12 @@ class Sharing:
                 "`use` needs a Playwright browser, as `chromium.launch()` returns it: not a context, a page or "
                 "`chromium` itself. Other tools have `lock` and `refresh`."
             )
-        traits = {"hasCheck": bool(options.check), "hasLogin": bool(options.login), "isLent": bool(lent)}
+        traits = {
+            "hasCheck": bool(options.check),
+            "hasLogin": bool(options.login),
+            "isLent": bool(lent),
+            "isTest": bool(lent),
+        }
         args = {"options": options.for_engine(), "traits": traits, "lock": lock_settings(locking or {})}
 
         async def run(scope: int, callback: str, tab: int) -> object:
@@ -53,7 +58,7 @@ class Sharing:
             block = self._block(name, sidecar, handlers)
             adapter = PlaywrightAdapter(self.runtime, browser, options, self.cluster.timeout, block)
             handlers |= {"step": adapter.step, "goto": adapter.goto}
-            args |= {"browserType": browser.browser_type.name, "lent": lent and await adapter.adopt(lent)}
+            args |= {"browserType": browser.browser_type.name, "lent": lent and await adapter.borrow(lent)}
             async with linked(self.runtime, browser, sidecar) as link:
                 try:
                     async with self._around(block, "use", name, link=link, **args) as work:
@@ -97,9 +102,9 @@ class Sharing:
             with inside(Scope(self.cluster, name, lock)):
                 return await refresh(api, held.token, at_call, renew, host, login)
 
-    async def report(self, name: str, site: str, status: str, version: str | None) -> Reported:
+    async def report(self, name: str, site: str, status: str, version: str | None, url: str | None) -> Reported:
         [host] = hosts_in("site", [site])
-        sites = await self._api(name).report(host, status, version)
+        sites = await self._api(name).report(host, status, version, url)
         site = sites.body.get("site", host)
         return Reported(site, sites.status(site).health, sites.body.get("ignored", False))
 

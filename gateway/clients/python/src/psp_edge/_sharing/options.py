@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from .._errors import PSPError
@@ -37,16 +37,18 @@ def hosts_in(name: str, sites: object) -> list[str]:
 class UseOptions:
     """The options of `use`, as the user has given them."""
 
-    sites: Sequence[str] | None
-    group: Sequence[str] | None
-    refresh: str | None
-    check: Callable[[Any], object] | None
-    login: Callable[[Any], object] | None
-    url: str | None
-    create: bool
-    exclusive: bool
-    wait_for_login: float
-    context: Mapping[str, Any]
+    sites: Sequence[str] | None = None
+    group: Sequence[str] | None = None
+    refresh: str | None = None
+    check: Callable[[Any], object] | None = None
+    login: Callable[..., object] | None = None
+    url: str | None = None
+    create: bool = False
+    exclusive: bool = False
+    wait_for_login: float = 0
+    save: str = "all"
+    rotating: Sequence[str] = ()
+    context: Mapping[str, Any] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         check_callbacks(check=self.check, login=self.login)
@@ -60,6 +62,10 @@ class UseOptions:
             raise PSPError(f"`refresh` is {glob!r}: use a glob for the whole URL, such as **/api/refresh.")
         if url is not None and not (isinstance(url, str) and origins_of([url]) and host_of(url)):
             raise PSPError("`url` must begin with http:// or https://.")
+        if self.save not in ("all", "rotations"):
+            raise PSPError(f'`save` is {self.save!r}: use "all" or "rotations".')
+        if not isinstance(self.rotating, list | tuple) or not all(isinstance(name, str) for name in self.rotating):
+            raise PSPError("`rotating` is invalid: pass a list with the names of cookies.")
         if not isinstance(self.context, Mapping) or "storage_state" in self.context:
             raise PSPError(
                 "`context` must be a dict of options for new_context, without storage_state: the session is the state."
@@ -75,5 +81,7 @@ class UseOptions:
             create=bool(self.create),
             exclusive=bool(self.exclusive),
             waitForLogin=self.wait_for_login,
+            save=self.save,
+            rotating=list(self.rotating),
             context=present(baseURL=self.context.get("base_url"), userAgent=self.context.get("user_agent")),
         )

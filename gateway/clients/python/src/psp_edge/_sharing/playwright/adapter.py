@@ -42,7 +42,8 @@ class PlaywrightAdapter:
         self._block = block
         self._closers: dict[int, Callable[..., object]] = {}
         """For what is still open. pytest-playwright has wrapped that of a lent context, and keeps its artifacts."""
-        self._is_disposed = False
+        self._lent: Any = None
+        self._is_disposed = self._is_paused = False
 
     async def step(self, name: str, args: list[Any]) -> object:
         return await self._runtime.bounded(lambda: getattr(self, f"_{snake_case(name)}")(*args), self._timeout)
@@ -69,6 +70,17 @@ class PlaywrightAdapter:
         if self._is_disposed:
             await self.dispose()
         return id(opened)
+
+    async def borrow(self, context: Any) -> int:
+        """The handle of a test's context."""
+        self._lent, pause_at = context, context.clock.pause_at
+
+        def note_pause(time: object) -> object:
+            self._is_paused = True
+            return pause_at(time)
+
+        context.clock.pause_at = note_pause
+        return await self.adopt(context)
 
     async def dispose(self) -> None:
         self._is_disposed = True
@@ -112,6 +124,11 @@ class PlaywrightAdapter:
         return [it for it in found if it is not None]
 
     async def _new_tab(self, context: int) -> int:
+        # The engine opens a tab in a test's context only before and after the test.
+        if self.objects[context] is self._lent:
+            await done(self._lent.set_offline(False))
+            if self._is_paused:
+                await done(self._lent.clock.resume())
         return await self.adopt(await done(self.objects[context].new_page()))
 
     def _tabs_of(self, context: int) -> list[int]:
@@ -121,6 +138,10 @@ class PlaywrightAdapter:
 
     def _urls_of(self, tab: int) -> list[str]:
         return [it.url for it in (self.objects[tab], *self.objects[tab].frames)]
+
+    async def _shows(self, tab: int, selector: str) -> bool:
+        frames = self.objects[tab].frames
+        return any([await done(it.locator(selector).filter(visible=True).count()) for it in frames if it.url])
 
     async def _unload(self, tabs: list[int]) -> None:
         for tab in tabs:

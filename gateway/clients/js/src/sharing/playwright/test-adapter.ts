@@ -1,0 +1,79 @@
+// The adapter for a test's context. It keeps `login` out of the test's recordings, and undoes what would stop `check`.
+
+import type { BrowserContext, Page, Tracing } from 'playwright-core';
+import { bounded } from '../../tabs.js';
+import type { Identity } from '../../types.js';
+import type { Adapter, Cdp } from '../adapter.js';
+import { PlaywrightAdapter } from './adapter.js';
+
+/** Playwright's call log quotes typed text, and the attributes of the field. */
+const TYPED = /(?<=\b(?:fill|type)\(").*(?="\))|(?<= value=")[^"\n]*/g;
+
+interface Hiding {
+  _wrapApiCall?: <T>(calls: () => Promise<T>, options: { internal: true }) => Promise<T>;
+}
+
+export class TestAdapter extends PlaywrightAdapter {
+  #isPaused = false;
+
+  override async connect(): Promise<Cdp> {
+    const cdp = await super.connect();
+    const send = cdp.send.bind(cdp);
+    cdp.send = (method, parameters) => this.#hidden(() => send(method, parameters));
+    return cdp;
+  }
+
+  /** The context of `login`. Playwright Test traces each new context, and fills in the options that are not named. */
+  override async newContext(identity: Identity): Promise<BrowserContext> {
+    const unrecorded = { ...identity, recordHar: undefined, recordVideo: undefined, offline: false };
+    const context = await super.newContext(unrecorded);
+    for (const tracing of new Set([context.tracing, (context.request as { tracing?: Tracing }).tracing])) {
+      if (!tracing) continue;
+      await bounded(this.#hidden(() => tracing.stop()));
+      // The runner calls it when the context closes.
+      tracing.stopChunk = () => Promise.resolve();
+    }
+    return context;
+  }
+
+  override guard(context: BrowserContext): void {
+    super.guard(context);
+    const pauseAt = context.clock.pauseAt.bind(context.clock);
+    context.clock.pauseAt = (time) => {
+      this.#isPaused = true;
+      return pauseAt(time);
+    };
+  }
+
+  /** The engine opens a tab in the test's context only before and after the test. */
+  override async newTab(context: BrowserContext): Promise<Page> {
+    if (context === this.lent) {
+      await bounded(this.#hidden(() =>
+        Promise.all([context.setOffline(false), this.#isPaused ? context.clock.resume() : Promise.resolve()])));
+    }
+    return super.newTab(context);
+  }
+
+  override run(callback: 'check' | 'login', page: Page): ReturnType<Adapter['run']> {
+    if (page.context() === this.lent) return super.run(callback, page);
+    return this.#hidden(() => super.run(callback, page)).catch((error: unknown) => {
+      for (const part of ['message', 'stack'] as const) {
+        if (error instanceof Error) Reflect.set(error, part, error[part]?.replace(TYPED, '***'));
+      }
+      throw error;
+    });
+  }
+
+  /** Makes calls that are no steps of the test. A step's title has the text that it types. */
+  async #hidden<T>(calls: () => Promise<T>): Promise<T> {
+    const browser = this.browser as Hiding;
+    if (!browser._wrapApiCall) {
+      this.engine.warn('This Playwright shows the steps of `login` in traces and reports. Keep those private.');
+      return calls();
+    }
+    // Playwright would replace the stack of an error.
+    const [outcome] = await browser._wrapApiCall(() => Promise.allSettled([calls()]), { internal: true });
+    if (outcome.status === 'rejected') throw outcome.reason;
+    return outcome.value;
+  }
+}
