@@ -160,7 +160,7 @@ test('`check` stores a page and a selector that work, and its exit code tells th
   await run(['check', name]).ends(2, /has no page to visit/);
   await run(['check', `${name}x`, '--every', '1m']).ends(6, /Similar names/);
   await run(['check', name, '--url', url('/plain')]).ends(0, /no sign of a logout/);
-  await run(['check', name, '--until', 'Orders']).ends(2, /does not show "Orders"/);
+  await run(['check', name, '--until', 'Orders']).ends(2, /matches "Orders"/);
   assert.equal(await health(), 'ok');
   await run(['check', name, '--until', 'text=Orders']).ends(0, /works at/);
   assert.deepEqual((await psp.history(name))[0].goodFor, [SITE]);
@@ -168,10 +168,20 @@ test('`check` stores a page and a selector that work, and its exit code tells th
   assert.equal(await health(), 'ok');
   await psp.lock(name, () => run(['check', name]).ends(0, /skipped/));
   shop.isDown = true;
-  await run(['check', name]).ends(4, /status 503/);
+  await run(['check', `${name}*`]).ends(4, /status 503/);
   Object.assign(shop, { isDown: false, refuse: () => [200, {}, 'Welcome'] });
   sessions.clear();
   await run(['check', name]).ends(1, /needs a login: the login's check failed/);
+  assert.equal(await health(), 'needs_login');
+});
+
+test('a cookie that the site clears is no outage, and a rollback does not end its alarm', RARE, async (t) => {
+  const { name, psp, shop, sessions, url, run, health } = await loggedIn(t);
+  await run(['check', name, '--url', url('/home')]).ends(0);
+  sessions.clear();
+  shop.refuse = () => [403, { 'Set-Cookie': 'sid=; Max-Age=0; Path=/' }, FORM];
+  assert.doesNotMatch(await run(['check', name]).ends(1, /needs a login/), /rollback/);
+  await psp.rollback(name, 'last-good');
   assert.equal(await health(), 'needs_login');
 });
 

@@ -97,6 +97,15 @@ test('dead logins are skipped, unless `login` repairs them', RARE, async () => {
   assert.equal(await psp.lease('js.rep*', browser, { ...options, login }, user), 'js.reported');
 });
 
+test('a wrong password is not tried again by each lease', RARE, async (t) => {
+  await Promise.all(['stale.1', 'stale.2'].map(save));
+  await psp.report('stale.2', { site: site.url, url: site.url, status: 'needs_login' });
+  const login = t.mock.fn(() => Promise.reject(new Error('wrong password')));
+  const lease = () => assert.rejects(psp.lease('stale.*', browser, { ...NOW, url: site.url, login }, nameOf), /held/);
+  await psp.lock('stale.1', () => lease().then(lease));
+  assert.equal(login.mock.callCount(), 1);
+});
+
 test('Python leases by the same rules', RARE, async () => {
   await mixedPool('py');
   const { output } = await runSuite('pytest', cluster.folder, { suite: 'lease', env: await envFor('py.*') });

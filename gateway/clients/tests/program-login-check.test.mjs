@@ -82,7 +82,7 @@ describe('a login by hand', { skip: RARE.skip }, () => {
     await (await logIn([])).ends(0, /Saved id\.localhost as/);
     const browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
     t.after(() => browser.close());
-    await psp.use(name, browser, async (context) => {
+    await psp.use(name, browser, { url: site.orders }, async (context) => {
       assert.match(await (await (await context.newPage()).goto(site.orders)).text(), /Welcome/);
     });
   });

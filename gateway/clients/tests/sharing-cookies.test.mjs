@@ -269,3 +269,17 @@ for (const steady of [0, 3]) {
     assert.deepEqual([site.rotations, site.reuses, site.works(await stored())], [4, 0, true]);
   });
 }
+
+test("a test's new cookie is saved only if an option says that it rotates, and never one from a mock", async () => {
+  for (const options of [{}, { rotating: ['sid'] }, { exclusive: true }]) {
+    const { site, use, stored, warnings } = await loggedIn((token) => jar(cookie('sid', token)));
+    await use((page) => page.goto(), { save: 'rotations', ...options });
+    const [isKnown, before] = [Object.keys(options).length > 0, await stored()];
+    assert.deepEqual([site.works(before), /`rotating`/.test(warnings.join())], [isKnown, !isKnown]);
+    await use(async (page) => {
+      page.setCookies([cookie('sid', site.issue())]);
+      await page.goto();
+    }, { save: 'rotations', ...options });
+    assert.equal(await stored(), before);
+  }
+});

@@ -122,7 +122,9 @@ async function idle(running) {
   const lines = (await output).split('\n');
   await each(kept, async (login) => {
     const own = lines.filter((line) => line.includes(` ${login.name} `));
-    login.note((await login.run('work')) && !(await login.isAlarmed()), `${own.length} checks, last: ${own.at(-1)}`);
+    const works = (await login.run('work')) && !(await login.isAlarmed());
+    login.note(works && own.every((line) => / works | was visited /.test(line)),
+      `${own.length} checks, last: ${own.at(-1)}`);
   });
   await each(left, (login) => login.expectEnded());
 }

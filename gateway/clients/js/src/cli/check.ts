@@ -50,13 +50,14 @@ function resultOf(name: string, { url }: Check, finding: Finding | undefined): R
     return [EXIT.loggedOut, `${state}: ${causeOf(verdict)} ${at}. ${fixFor(name, url)}`];
   }
   if (hasOutage || status > 401 || !sight) {
-    const what = status >= 400 ? `responded with status ${status}` : 'did not serve a request';
+    const what = status >= 400 ? `responded with status ${status}` : 'is down or unreachable';
     return [EXIT.siteDown, `was not checked: the site ${what} ${at}. Its health stays as it was.`];
   }
   if (refusal ?? sight.hasSignIn) {
     return [EXIT.loggedOut, `seems logged out ${at}. Its health stays as it was. ${fixFor(name, url)}`];
   }
-  const advice = `To confirm it, name a sign of the login once: \`${PROGRAM} check ${name} --until "text=Sign out"\`.`;
+  const advice = 'To confirm it, name a page and a sign of the login once: ' +
+    `\`${PROGRAM} check ${name} --url URL --until "text=Sign out"\`.`;
   return [EXIT.fine, `was visited ${at}, with no sign of a logout. ${advice}`];
 }
 
@@ -74,8 +75,14 @@ class Checker {
 
   /** Visits each login once, and returns the exit codes. */
   async round(): Promise<number[]> {
-    const listed = this.names.length > 0 ? [] : await this.#psp.list();
-    const waiting = [...this.names, ...listed.flatMap(({ name, expired }) => (name && !expired ? name : [])).sort()];
+    const patterns = this.names.length > 0 ? this.names : ['*'];
+    const listed = patterns.some((it) => it.endsWith('*')) ? await this.#psp.list() : [];
+    const stored = listed.flatMap(({ name, expired }) => (name && !expired ? name : [])).sort();
+    const waiting = [...new Set(patterns.flatMap((pattern) => {
+      const found = pattern.endsWith('*') ? stored.filter((it) => it.startsWith(pattern.slice(0, -1))) : [pattern];
+      if (found.length === 0 && pattern !== '*') throw invalid(`No login matches "${pattern}".`);
+      return found;
+    }))];
     if (waiting.length === 0) say('No login is stored.');
     const codes: number[] = [];
     await Promise.all(Array.from({ length: CONCURRENT_LOGINS }, async () => {
@@ -121,7 +128,7 @@ class Checker {
       .then(({ browser }) => browser);
     const browser = await this.#browser;
     const isGiven = (this.options.url ?? this.options.until) !== undefined;
-    return this.#sharing.use(name, {
+    const visited = await this.#sharing.use(name, {
       settings: { ...settingsOf({}, { hasCheck: false, hasLogin: false, isLent: false }), isVisit: true },
       lock: { holder, waitSeconds: STEP_TIMEOUT_MS / 1000 },
       adapter: new PlaywrightAdapter(browser, {}, STEP_TIMEOUT_MS),
@@ -132,7 +139,7 @@ class Checker {
           const result = resultOf(name, check, finding);
           if (isGiven && finding && result[0] === EXIT.fine) {
             if (check.until && !finding.visit.last.sight?.hasUntil) {
-              throw invalid(`The page does not show "${check.until}". Use CSS, or a text as in "text=Sign out".`);
+              throw invalid(`Nothing on the page matches "${check.until}". Use CSS, or put "text=" before words.`);
             }
             await api.storeCheck(finding.visit.site, check);
           }
@@ -141,6 +148,12 @@ class Checker {
         return results;
       },
     });
+    // The save can find a logout that the page has not shown, and a visit that proves nothing ends no alarm.
+    const after = await api.inspect();
+    const isBroken = after.names.map((site) => after.status(site))
+      .some(({ health, reason }) => health === 'needs_login' && reason === 'reported');
+    if (!isBroken || visited.some(([code]) => code === EXIT.loggedOut)) return visited;
+    return [[EXIT.loggedOut, `needs a login. \`${PROGRAM} why ${name}\` has the cause.`]];
   }
 }
 
@@ -153,7 +166,7 @@ export async function check(names: string[], options: CheckOptions): Promise<voi
   checkCanShare();
   launchOptions({ browser: options.browser, headless: true });
   const [signal, url] = [interruption(), options.url === undefined ? undefined : parseUrl(options.url)];
-  const checker = new Checker([...new Set(names)], { ...options, url }, signal);
+  const checker = new Checker(names, { ...options, url }, signal);
   for (let isFirst = true; !signal.aborted; isFirst = false) {
     const next = performance.now() + (options.every ?? 0) * 1000;
     const codes = await checker.round().catch((error: Error) => {

@@ -19,7 +19,8 @@ function seconds(text: string): number {
 export function register(program: Command): void {
   program.command('check [names...]')
     .summary('Visit logins, to learn their health and keep them alive')
-    .description('Visit logins, let them refresh, save them, and report their health. Without a name, visit all.')
+    .description('Visit logins, let them refresh, save them, and report their health. "qa.*" stands for a pool. ' +
+      'Without a name, visit all.')
     .option('--every <time>', 'repeat until stopped, such as every 10m or 6h', seconds)
     .option('--url <url>', 'the page to visit from now on (default: where the login ended, or was first used)')
     .option('--until <selector>', 'what that page shows while it is logged in, such as "text=Sign out"')

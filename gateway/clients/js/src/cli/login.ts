@@ -149,15 +149,20 @@ export async function logInByHand(
   const save = { sites, refresh, group, isNewLogin: opensWindow };
   // The command with the file is the person's answer to a refusal.
   const visited = found.requested ?? [start, ...(options.sites ?? [])].map(hostOf);
-  const pending = { state, save, visited, signal, tell, replaces: found.isConfirmed || isFile ? sites : [] };
+  // The name may have a login of its own at a provider that the person has not chosen.
+  const hasOwnLogin = (site: string) => needs?.joined.includes(site) && !wanted.includes(site) &&
+    !stored.sites.status(site).hosts.some(({ host = '' }) => siteAt(host) === siteAt(home));
+  const replaces = found.isConfirmed || isFile ? sites.filter((site) => !hasOwnLogin(site)) : [];
+  const pending = { state, save, visited, signal, tell, replaces };
   if (doubt && !asks) {
     const error = inDoubt(doubt);
     await rescue(name, pending, error).catch(ignore);
     throw error;
   }
-  if (isInteractive && pending.replaces.length === 0) {
-    pending.replaces = stillWorking(sites, await latest());
-    if (pending.replaces.length > 0) await askToReplace(pending.replaces, signal);
+  if (isInteractive && replaces.length < sites.length) {
+    const working = stillWorking(sites.filter((site) => !replaces.includes(site)), await latest());
+    if (working.length > 0) await askToReplace(working, signal);
+    replaces.push(...working);
   }
   const version = await Promise.race([
     savePatiently(psp, api, pending, !isFile),

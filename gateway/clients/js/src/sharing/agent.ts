@@ -61,7 +61,9 @@ export class Agent {
     this.#repairs = new Repairs(this.#parts, this.#logins, this.#queue);
     this.#follower = new Follower(this.#parts, { queue: this.#queue, logins: this.#logins, repairs: this.#repairs });
     this.health = new Health(this.#parts, this.#follower);
-    updates.cookies.named = settings.rotating;
+    // `exclusive` is how a suite says that the site rotates its cookies.
+    updates.cookies.isNamed = (name) =>
+      settings.rotating.includes(name) || (settings.isExclusive && updates.copy.isIsolated);
     updates.onChange = async () => this.#tap?.widen(updates.cookies.busyDomains);
   }
 
@@ -221,7 +223,7 @@ export class Agent {
     return { snapshot, reason: refusal };
   }
 
-  /** A test that logs out at the site saves nothing. So the next one must find out by itself that `login` has to run. */
+  /** A test that logs out at the site saves nothing. So the next one must find out that `login` has to run. */
   async #probeBeforeTest(): Promise<string | undefined> {
     const [{ settings }, { ownCheck, count }] = [this.#parts, this.#logins];
     if (!settings.isIsolated || !settings.hasLogin || !ownCheck || count > 0) return undefined;
@@ -251,7 +253,7 @@ export class Agent {
     const { copy, driver, settings, updates } = this.#parts;
     const isFirst = this.#openedAs === undefined;
     await updates.alone(async () => {
-      if (settings.isTest && copy.sites.body.id) copy.only = this.#logins.wanted;
+      if (settings.isTest && settings.isIsolated && copy.sites.body.id) copy.only = this.#logins.wanted;
       const state = copy.given;
       const identity = JSON.stringify(identityOf(state) ?? {});
       if (this.#openedAs === identity) await driver.restore(state);
@@ -349,7 +351,8 @@ export class Agent {
       result = await this.#unlessFailed(work);
     } catch (error) {
       if (this.#failure) throw error;
-      await (this.isExclusive || copy.isIsolated ? this.#finish() : this.#diagnose().catch(ignore)).catch((failure: Error) => {
+      const ending = this.isExclusive || copy.isIsolated ? this.#finish() : this.#diagnose().catch(ignore);
+      await ending.catch((failure: Error) => {
         this.#parts.api.warn(`The login was not saved after the work had failed: ${failure.message}`);
       });
       throw error;

@@ -108,7 +108,7 @@ export function loginCommand({ name, program = 'npx --no psp-edge' }: Omit<Login
 /** The page at which a person logs in. The site's own name is the last choice: it may be production's. */
 function addressOf({ addresses = [], sites }: LoginFacts, site: string, host?: SiteHost): string {
   const known = [...(host ? [host] : []), ...(sites[site]?.hosts ?? [])]
-    .flatMap((it) => it.check?.url ?? it.worked?.url ?? /^\w+:\/\/[^/]+/.exec(it.failed?.url ?? '')?.[0] ?? []);
+    .flatMap((it) => it.check?.url ?? it.worked?.url ?? it.failed?.url ?? []);
   const own = addresses.filter((it) => `.${it.replace(/^\w+:\/\/|:\d+$/g, '')}`.endsWith(`.${site}`));
   return known[0] ?? own.find((it) => it.includes('://')) ?? own.find((it) => !it.startsWith('.')) ??
     own.sort((a, b) => b.length - a.length)[0]?.slice(1) ?? site;

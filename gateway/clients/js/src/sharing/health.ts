@@ -81,6 +81,7 @@ export class Health {
         finding.verdict = { ...doubt, status: 'needs_login' };
       }
     }
+    for (const { visit, verdict } of findings) visit.cause = verdict?.cause;
     const sitesWith = (status: string) =>
       findings.flatMap((it) => (it.verdict?.status === status ? it.visit.site : []));
     for (const site of [...sitesWith('needs_login'), ...(beforeProbe ? [] : sitesWith('unknown'))]) {
@@ -128,7 +129,7 @@ export class Health {
           if (Math.min(elapsedMs, quietMs) >= QUIET_MS.ok || elapsedMs > QUIET_MS.other) return finding;
         } else if (Math.min(elapsedMs, quietMs) >= QUIET_MS[isLate ? 'late' : 'other'] || elapsedMs > MAX_PROBE_MS) {
           // The site's API may hang, or its script may have failed to load.
-          visit.last.hasOutage ||= isLate && (quietMs === 0 || sight?.isBlank) && finding.verdict?.status !== 'ok';
+          visit.last.hasOutage ||= isLate && hasUntil === false && (quietMs === 0 || sight?.isBlank);
           return await this.#find(visit);
         }
       }
@@ -161,7 +162,7 @@ export class Health {
         : visit.refusedGeneration !== updates.witness.generationOf(site);
       if (isOutdated) return;
       const [isClear, seen] = [verdict.status === 'needs_login', { cause: verdict.cause, url }];
-      const fix = isClear ? ` ${fixFor(api.name, record?.check?.url ?? new URL(url).origin)}` : '';
+      const fix = isClear ? ` ${fixFor(api.name, record?.check?.url ?? masked(url))}` : '';
       const text = causeOf({ ...seen, url: masked(url) });
       if (!settings.isVisit) api.warn(`The login ${isClear ? 'has' : 'may have'} ended: ${text}.${fix}`);
       return reports.send({ site, status: verdict.status, ...seen, inferred: true });

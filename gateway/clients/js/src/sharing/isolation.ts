@@ -28,6 +28,9 @@ export async function warnOfDropped({ api, updates }: Parts): Promise<void> {
   if (!dropped?.length) return;
   const names = dropped.map(({ kind, item, host }) =>
     (kind === 'cookies' ? `the cookie "${familyName(item as Cookie)}" of ${host}` : `a token of ${host}`));
-  api.warn(`The test has changed ${[...new Set(names)].join(' and ')}, which was not saved. If the site rotates a ` +
-    'cookie, name it in the option `rotating`. To save all changes, set `save` to "all".');
+  const advice = copy.signedIn.size > 0
+    ? 'It has signed in or out, which `rotating` does not cover. The site may have ended the login for all workers: ' +
+      'give such a test an empty storage state, or an account of its own.'
+    : 'If the site rotates a cookie, name it in the option `rotating`. To save all changes, set `save` to "all".';
+  api.warn(`The test has changed ${[...new Set(names)].join(' and ')}, which was not saved. ${advice}`);
 }

@@ -17,6 +17,7 @@ import type { Settings } from './options.js';
 import { matches } from './patterns.js';
 import { type WorkingCopy, onlySite } from './protocol/copy.js';
 import { isElsewhere, recordOf, reportFor } from './protocol/hosts.js';
+import { isSignInPage } from './protocol/requests.js';
 import { ADVICE, REASONS, checkedAt, inFrame, notLoggedIn } from './reasons.js';
 import { type Reports, isFresh } from './reports.js';
 import {
@@ -68,7 +69,7 @@ export class Logins {
     const { copy } = this.#parts;
     const site = this.#namedHost === undefined ? this.#guessedSite : copy.siteOf(this.#namedHost);
     // The page's own site may have no part of the login.
-    const candidates = [...(site === undefined ? [] : [site]), ...(this.wanted ?? [])];
+    const candidates = [site ?? [], recordOf(copy, this.#namedHost ?? '')?.site ?? [], this.wanted ?? []].flat();
     return candidates.find((candidate) => copy.sites.status(candidate).stored) ?? site;
   }
 
@@ -222,9 +223,10 @@ export class Logins {
     if ((await api.save(token, whole.state, save)).kept.length > 0) throw refuse(REASONS.loginSpent);
     for (const warning of whole.warnings) api.warn(warning);
     for (const origin of framesWithoutToken(login.framed, partOf(state, copy.within(sites)))) api.warn(inFrame(origin));
-    if (!settings.hasCheck) api.warn('The result of `login` was saved unverified. Pass `check` to verify it.');
-    this.count++;
     const { page = '' } = login;
+    const hint = isSignInPage(page) ? '`login` ended at a sign-in page, so the password may be wrong. ' : '';
+    if (!settings.hasCheck) api.warn(hint + 'The result of `login` was saved unverified. Pass `check` to verify it.');
+    this.count++;
     if (sites.map(tailOf).includes(tailOf(hostOf(page)))) await this.#parts.reports.offerPage(hostOf(page), page);
   }
 
@@ -257,8 +259,7 @@ export class Logins {
     const { copy, witness } = this.#parts.updates;
     const [visit] = witness.at(member);
     const isOwn = !visit?.isReaction && (copy.isIn(copy.signedIn, member) || copy.isIn(copy.own, member));
-    const isRefused = visit?.last.refusal?.cause === 'refresh_refused';
-    const cause: Cause = isRefused ? 'refresh_refused' : isOwn ? 'logout' : 'cleared';
+    const cause: Cause = isOwn ? 'logout' : (visit?.cause ?? 'cleared');
     const isThirdParty = !visit && !isOwn && !copy.groupOf(member).includes(this.home ?? '');
     return { site: visit?.site ?? member, cause, url: visit?.last.url, isThirdParty };
   }

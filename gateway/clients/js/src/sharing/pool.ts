@@ -17,6 +17,11 @@ import type { LockOptions } from './types.js';
 /** A waiter looks at so many logins a second, and at each one at most once. */
 const LOOKS_PER_SECOND = 10;
 const MAX_NAMED = 10;
+/** The default wait while no login works. Each test of a suite waits so long. */
+const DEAD_WAIT_SECONDS = 10;
+const REFUSAL_MS = 600_000;
+/** The logins that have failed in this process. To try a wrong password in each test could lock its account. */
+const refusals = new Map<string, { version: string; until: number }>();
 
 /** What a caller wants of a pool. */
 export interface Wish {
@@ -59,8 +64,13 @@ export class Pool {
   /** Runs a task under the lock of a free login that works. */
   async lease<T>(task: Task<T>): Promise<T> {
     const { waitSeconds } = checkedLock(this.wish.lock);
-    const end = performance.now() + waitSeconds * 1000;
+    const start = performance.now();
     const [members, own] = [await this.#members(), new SessionApi(this.connection, this.pattern)];
+    for (const [name, { version, until }] of refusals) {
+      if (until < start) refusals.delete(name);
+      else if (this.wish.canLogIn && members.some((it) => it.name === name)) this.#refused.set(name, version);
+    }
+    if (this.#refused.size === members.length) this.#refused.clear();
     for (;;) {
       const busy: SessionApi[] = [];
       for await (const api of this.#free(members, busy)) {
@@ -69,11 +79,13 @@ export class Pool {
         if (!this.#refused.has(api.name)) busy.push(api);
       }
       if (this.wish.canLogIn && this.#refused.size === members.length) throw this.#refusal;
-      const seconds = Math.min(Math.max(1, members.length / LOOKS_PER_SECOND), (end - performance.now()) / 1000);
-      if (seconds <= 0 || this.wish.signal?.aborted) throw this.#exhausted(waitSeconds, busy.length > 0);
+      const limit = busy.length > 0 ? waitSeconds : (this.wish.lock?.waitSeconds ?? DEAD_WAIT_SECONDS);
+      const left = limit - (performance.now() - start) / 1000;
+      const seconds = Math.min(Math.max(1, members.length / LOOKS_PER_SECOND), left);
+      if (seconds <= 0 || this.wish.signal?.aborted) throw this.#exhausted(limit, busy.length > 0);
       // Without a place in a lock's queue, a worker that leases again immediately would always come first.
       const awaited = busy[randomInt(busy.length || 1)];
-      if (!awaited) own.warn(`No login of this pool works. Waiting up to ${waitSeconds} s for a new one.`);
+      if (!awaited) own.warn(`No login of this pool works. Waiting up to ${limit} s for a new one.`);
       const done = await (awaited ? this.#try(awaited, seconds, task) : sleep(seconds * 1000, undefined));
       if (done) return done.result;
     }
@@ -135,7 +147,9 @@ export class Pool {
       const attempt = await task(api.name, lock);
       if ('result' in attempt) return attempt;
       this.#refusal = attempt.refusal;
-      this.#refused.set(api.name, (await api.inspect()).body.version);
+      const { version } = (await api.inspect()).body;
+      this.#refused.set(api.name, version);
+      if (this.wish.canLogIn) refusals.set(api.name, { version, until: performance.now() + REFUSAL_MS });
       this.#reasons.set(api.name, 'needs a login');
       // The message of the user's own error may quote a password.
       const why = attempt.refusal instanceof PSPError ? attempt.refusal.message : '`login` has failed.';

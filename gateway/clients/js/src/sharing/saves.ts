@@ -49,11 +49,18 @@ export async function saveChanges(parts: Parts, logins: Logins, trust: Trust): P
       const circumstances = { copy, tokens, isExclusive, isChecked: trust === 'checked' };
       const outcomes = changedSites(parts, logins, ours).map((site) => ({ site, ...merge(site, ours, circumstances) }))
         .filter(({ kind }) => trust !== 'cautious' || (kind !== 'logout' && kind !== 'doubtful'));
-      warnings.push(...outcomes.flatMap((it) => warningOf(it.site, it) ?? []));
+      // A rollback does not undo what the site has ended, and the report of health has its own warning.
+      const isBySite = (site: string) => !['logout', 'cleared'].includes(logins.logoutAt(site).cause);
+      warnings.push(...outcomes.filter(({ site, kind }) => kind !== 'logout' || !isBySite(site))
+        .flatMap((it) => warningOf(it.site, it) ?? []));
       for (const { site, kind } of outcomes) debug?.(`"${api.name}": the work's result at ${site}: ${kind}`);
       const isEmptied = (site: string) => isEmpty(copy.part(ours, site)) && mayLoseLogin(copy.part(base, site), ours);
       const logouts = outcomes.filter(({ site, kind }) => kind === 'logout' || (kind === 'changes' && isEmptied(site)))
         .map(({ site }) => logins.logoutAt(site));
+      // This report stays with the last good version, so that a rollback to it does not end the alarm.
+      for (const { site, cause, url } of logouts.filter((it) => isBySite(it.site))) {
+        await parts.reports.send({ site, cause, url, status: 'needs_login' });
+      }
 
       const merged = outcomes.flatMap((it) => (it.kind === 'changes' && it.places.length > 0 ? [it] : []));
       if (merged.length > 0) {

@@ -50,7 +50,7 @@ function main(connecting) {
 export function pageOf(connect, settings = {}, scripts = []) {
   return `<!doctype html><meta charset="utf-8"><title>Notes</title>
     ${scripts.map((script) => `<script src="/lib/${script}"></script>`).join('')}
-    <body><form hidden>${FORM}</form>
+    <body><h1>Notes</h1><form hidden>${FORM}</form>
     <script>(${main})((${connect})(${JSON.stringify(settings)}))</script>`;
 }
 

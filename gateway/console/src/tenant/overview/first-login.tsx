@@ -10,7 +10,7 @@ function example(tool: string, name: string): { note: string; lines: string[] } 
   switch (tool) {
     case 'hand':
       return {
-        note: 'This opens a browser: log in, then close it. Install the npm package from gateway/clients/js first.',
+        note: 'This opens a browser: log in, then close it. Install a package from gateway/clients first. With Python’s, leave out “npx --no”.',
         lines: [loginCommand({ name }, 'https://example.com')],
       };
     case 'js':

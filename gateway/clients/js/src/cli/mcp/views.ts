@@ -45,7 +45,8 @@ export function explain({ health, reason, reported }: SiteHealth): string {
   if (health === 'ends_soon') return 'its cookies and tokens expire within a day';
   if (health === 'unknown' && reason === 'reported') return 'an agent may have been logged out';
   if (health === 'unknown') return 'there is no report, and no known end: open the site to find out';
-  return reason === 'reported' ? `it was last seen working at ${reported}` : 'it has not expired yet, but is untried';
+  if (reason === 'reported') return `it was last seen working at ${reported}`;
+  return 'it has not expired yet, but is unconfirmed';
 }
 
 /** The sites of a login with the reason for their health, the most urgent first. */

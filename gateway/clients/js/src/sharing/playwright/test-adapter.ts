@@ -1,13 +1,16 @@
 // The adapter for a test's context. It keeps `login` out of the test's recordings, and undoes what would stop `check`.
 
 import type { BrowserContext, Page, Tracing } from 'playwright-core';
-import { bounded } from '../../tabs.js';
+import { bounded, ignore } from '../../tabs.js';
 import type { Identity } from '../../types.js';
 import type { Adapter, Cdp } from '../adapter.js';
 import { PlaywrightAdapter } from './adapter.js';
 
 /** Playwright's call log quotes typed text, and the attributes of the field. */
 const TYPED = /(?<=\b(?:fill|type)\(").*(?="\))|(?<= value=")[^"\n]*/g;
+
+/** Playwright Test bounds only whole tests, so a wrong password would hold the lock for the fixture's whole time. */
+const LOGIN_STEP_MS = 60_000;
 
 interface Hiding {
   _wrapApiCall?: <T>(calls: () => Promise<T>, options: { internal: true }) => Promise<T>;
@@ -27,6 +30,12 @@ export class TestAdapter extends PlaywrightAdapter {
   override async newContext(identity: Identity): Promise<BrowserContext> {
     const unrecorded = { ...identity, recordHar: undefined, recordVideo: undefined, offline: false };
     const context = await super.newContext(unrecorded);
+    context.setDefaultTimeout(LOGIN_STEP_MS);
+    context.setDefaultNavigationTimeout(LOGIN_STEP_MS);
+    // After an error, the runner attaches the content of a closing context's page, with the typed password.
+    const close = context.close.bind(context);
+    context.close = (options) =>
+      Promise.all(context.pages().map((page) => page.close().catch(ignore))).then(() => close(options));
     for (const tracing of new Set([context.tracing, (context.request as { tracing?: Tracing }).tracing])) {
       if (!tracing) continue;
       await bounded(this.#hidden(() => tracing.stop()));

@@ -71,8 +71,8 @@ function changeOf(old: Cookie[], cookies: Cookie[]): Change {
 export class Cookies {
   /** A cookie of each family that was seen to rotate on an ordinary request. */
   readonly rotating = new Map<string, Cookie>();
-  /** The names that the user has given as rotating. */
-  named: string[] = [];
+  /** Whether an option says that a cookie rotates. */
+  isNamed: (name: string) => boolean = () => false;
   readonly #copy: WorkingCopy;
   /** Families that a test has changed. */
   readonly #dropped = new Set<string>();
@@ -252,7 +252,8 @@ export class Cookies {
     }
     const stored = [...this.#stored].filter(([, family]) => !copy.isIn(copy.superseded, this.#siteOf(family)));
     const all = [...this.#in(copy.base.cookies), ...stored];
-    return new Map(all.filter(([key, family]) => !this.#dropped.has(key) && !copy.isIn(copy.own, this.#siteOf(family))));
+    return new Map(all.filter(([key, family]) =>
+      !this.#dropped.has(key) && !copy.isIn(copy.own, this.#siteOf(family))));
   }
 
   #at(url: string): [string, Cookie[]][] {
@@ -270,8 +271,9 @@ export class Cookies {
   }
 
   #rotates(key: string, family: Cookie[]): boolean {
-    const names = [...this.named, ...this.#copy.sites.status(this.#siteOf(family)).rotating];
-    return this.rotating.has(key) || family.some((it) => names.includes(familyName(it)) || names.includes(it.name));
+    const { rotating } = this.#copy.sites.status(this.#siteOf(family));
+    const names = family.flatMap((it) => [it.name, familyName(it)]);
+    return this.rotating.has(key) || names.some((name) => rotating.includes(name) || this.isNamed(name));
   }
 
   #needOf(key: string, family: Cookie[], kind: string): Need | undefined {

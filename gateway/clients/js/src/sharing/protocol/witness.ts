@@ -59,6 +59,8 @@ export interface Visit {
   refusedGeneration?: number;
   /** Whether its pages have only reacted to a refusal when they seemed to change the user, as by calling `/logout`. */
   isReaction?: boolean;
+  /** That of its last verdict. */
+  cause?: Cause;
 }
 
 export type Verdict = { status: 'ok'; cause?: undefined } | { status: 'needs_login' | 'unknown'; cause: Cause };
@@ -202,7 +204,8 @@ export function verdictOf({ last, refusedGeneration }: Visit, known: Background)
   // A single sign-on passes through the sign-in page, and comes back.
   const refused = refusal?.cause === 'sign_in_page' && sight && !isAtSignIn ? undefined : refusal?.cause;
   if (sight?.hasUntil || (!refused && showsLogin && !sight.hasForm)) return { status: 'ok' };
-  if (showsLogin || (last.hasOutage && !refused) || status > 401 || isSignInPage(last.url)) return undefined;
+  const isErrorPage = status > 401 && !(status === 403 && known.cleared !== 'none');
+  if (showsLogin || (last.hasOutage && !refused) || isErrorPage || isSignInPage(last.url)) return undefined;
   const isContradicted = refused ?? (isAtSignIn || sight?.hasSignIn || sight?.hasUntil === false);
   if (last.isAccepted && !isContradicted) return { status: 'ok' };
 

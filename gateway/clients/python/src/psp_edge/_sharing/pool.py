@@ -25,6 +25,11 @@ from .states import host_of, site_of
 _LOOKS_PER_SECOND = 10
 """A waiter looks at so many logins a second, and at each one at most once."""
 _MAX_NAMED = 10
+_DEAD_WAIT_SECONDS = 10
+"""The default wait while no login works. Each test of a suite waits so long."""
+_REFUSAL_SECONDS = 600
+_refusals: dict[str, tuple[str, float]] = {}
+"""Version and time of this process's failed logins. To try a wrong password in each test could lock its account."""
 _random = random.SystemRandom()
 """Tests often give all workers the same seed."""
 
@@ -74,7 +79,14 @@ class Pool:
             yield await self._find(stack, opener)
 
     async def _find(self, stack: AsyncExitStack, opener: Opener) -> tuple[Any, str]:
-        end, members, own = time.monotonic() + self._wait, await self._members(), self._api(self._pattern)
+        start, members, own = time.monotonic(), await self._members(), self._api(self._pattern)
+        for name, (version, failed_at) in list(_refusals.items()):
+            if start - failed_at > _REFUSAL_SECONDS:
+                _refusals.pop(name, None)
+            elif self._options.login and any(api.name == name for api in members):
+                self._refused[name] = version
+        if len(self._refused) == len(members):
+            self._refused.clear()
         while True:
             busy, doubtful = [], []
             for api in members:
@@ -94,11 +106,12 @@ class Pool:
             if self._options.login and self._refusal and len(self._refused) == len(members):
                 raise self._refusal
             busy = [api for api in busy if api.name not in self._refused]
-            seconds = min(max(1, len(members) / _LOOKS_PER_SECOND), end - time.monotonic())
+            limit = self._wait if busy or "wait_seconds" in self._locking else _DEAD_WAIT_SECONDS
+            seconds = min(max(1, len(members) / _LOOKS_PER_SECOND), start + limit - time.monotonic())
             if seconds <= 0:
-                raise self._exhausted(is_busy=bool(busy))
+                raise self._exhausted(limit, is_busy=bool(busy))
             if not busy:
-                own.warn(f"No login of this pool works. Waiting up to {self._wait} s for a new one.")
+                own.warn(f"No login of this pool works. Waiting up to {limit} s for a new one.")
                 await own.runtime.sleep(seconds)
             # Without a place in a lock's queue, a worker that leases again immediately would always come first.
             elif found := await self._try(_random.choice(busy), seconds, stack, opener):
@@ -168,14 +181,16 @@ class Pool:
     async def _skip(self, api: SessionApi, refusal: Exception) -> None:
         self._refusal, self._reasons[api.name] = refusal, "needs a login"
         self._refused[api.name] = (await api.inspect()).version
+        if self._options.login:
+            _refusals[api.name] = self._refused[api.name], time.monotonic()
         # The message of the user's own error may quote a password.
         why = refusal if isinstance(refusal, PSPError) else "`login` has failed."
         api.warn(f'The pool "{self._pattern}" skips this login. {why}')
 
-    def _exhausted(self, *, is_busy: bool) -> PSPError:
+    def _exhausted(self, seconds: float, *, is_busy: bool) -> PSPError:
         reasons = sorted(map(" ".join, self._reasons.items()))
         shown = ", ".join(reasons[:_MAX_NAMED] + (["and so on"] if len(reasons) > _MAX_NAMED else []))
-        message = f'The pool "{self._pattern}" had no free, healthy login for {self._wait} s: {shown}.'
+        message = f'The pool "{self._pattern}" had no free, healthy login for {seconds} s: {shown}.'
         if is_busy:
             return PSPError(f"{message} Add accounts, run fewer workers, or raise `wait_seconds`.", code="locked")
         return NotLoggedInError(f"{message} Pass `login`, or run `psp-edge why NAME`.", code="needs_login")
