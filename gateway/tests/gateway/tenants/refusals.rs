@@ -56,7 +56,7 @@ async fn the_limits_of_sessions_and_bytes_name_their_value_and_the_operators_com
 
     refuse_next(&setup, Refused::StorageLimit { bytes: 4096 });
     let members = json!({"code": "storage_limit", "limitName": "storedBytes", "limit": 4096});
-    let parts = ["stored bytes (4096)", "Delete sessions", "The operator"];
+    let parts = ["stored bytes (4096)", "Delete sessions", "ask the operator"];
     check(&post_session(&setup, &owner).await, 402, &members, &parts);
 }
 
