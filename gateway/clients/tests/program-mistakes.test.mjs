@@ -47,7 +47,7 @@ test("export does not take a login's name for a folder", async (t) => {
 test('a wrong save and a deletion can be undone', async (t) => {
   await psp.save('undone', stateWith('good'));
   await psp.report('undone', { site: 'shop.example', status: 'ok' });
-  await start(t, ['status', 'undone']).ends(0, /shop\.example +ok +it was reported/);
+  await start(t, ['status', 'undone']).ends(0, /shop\.example +ok +it was last seen working/);
   await psp.save('undone', stateWith('bad'));
   await start(t, ['history', 'undone']).ends(0, /^1\.2 .*\n1\.1 .*shop\.example$/m);
   await start(t, ['rollback', 'undone', '--to', 'last-good']).ends(0, /shop\.example from 1\.1/);
