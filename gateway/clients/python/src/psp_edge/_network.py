@@ -5,19 +5,24 @@ import os
 import re
 import socket
 import ssl
-from contextlib import suppress
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from importlib.util import find_spec
 from typing import Any
 
 import httpx
 
 from ._errors import PROXY_LOGIN, PSPError
+from ._idle import KEEP_SECONDS, Idle, pool
 from ._proxies import proxy_for
 
 _CONNECT_TIMEOUT = 10.0
 _TRUST_VARIABLES = ("SSL_CERT_FILE", "SSL_CERT_DIR", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")
 _LARGE_BODY = 1024 * 1024
 """The default limit of nginx."""
+_NO_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+"""Without TLS, no certificates are read: this context trusts none."""
 _ADVICE = {
     "mismatch": "The certificate is for another host: use a name that it has.",
     "has expired|not yet valid": "The certificate is not valid now: renew it, or correct the clock of this machine.",
@@ -56,8 +61,8 @@ class Connection:
         self.proxy = proxy_for(url)
         self._has_sent = self._is_aborted = False
         self._socket: socket.socket | None = None
-        # Without TLS, no certificates are read: this context trusts none.
-        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        self._handover = threading.Lock()
+        tls = _NO_TLS
         if url.scheme == "https":
             tls = _tls(**{name: os.getenv(name, "") for name in _TRUST_VARIABLES})
         self.settings: dict[str, Any] = {
@@ -70,6 +75,27 @@ class Connection:
             if self.proxy.scheme.startswith("socks") and not find_spec("socksio"):
                 raise PSPError("HTTPS_PROXY or ALL_PROXY needs SOCKS: install httpx[socks]. Nothing was sent.")
             self.settings["proxy"] = httpx.Proxy(self.proxy, ssl_context=tls if self.proxy.scheme == "https" else None)
+
+    @contextmanager
+    def client(self) -> Iterator[httpx.Client]:
+        """A client that may be connected already. Its connection is kept unless the block fails or is aborted."""
+        way = (self._node, self.proxy, self.settings["verify"])
+        idle = pool.take(way)
+        http = idle.http if idle else httpx.Client(**self.settings, limits=httpx.Limits(keepalive_expiry=KEEP_SECONDS))
+        http.timeout, self._socket = self.settings["timeout"], idle.open_socket if idle else None
+        try:
+            if self._is_aborted:
+                self.abort()
+            yield http
+        except BaseException:
+            http.close()
+            raise
+        with self._handover:
+            if self._is_aborted:
+                http.close()
+            else:
+                pool.keep(Idle(way, http, self._socket))
+            self._socket = None
 
     def trace(self, event: str, details: dict[str, Any]) -> None:
         """For httpx's extension `trace`. A failure's type does not tell whether it is of the tunnel or the request."""
@@ -86,14 +112,11 @@ class Connection:
 
     def abort(self) -> None:
         """Makes an attempt on another thread fail: now, or as soon as it has connected."""
-        self._is_aborted = True
-        if self._socket:
-            with suppress(OSError):
+        with self._handover, suppress(OSError):
+            self._is_aborted = True
+            if self._socket:
                 # The method of a TLS socket would also drop its TLS state, which the other thread uses.
                 socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
-
-    async def trace_async(self, event: str, details: dict[str, Any]) -> None:
-        self.trace(event, details)
 
     def unreachable(self, failure: Exception, body_bytes: int = 0) -> PSPError:
         """The error for a request without a whole answer."""

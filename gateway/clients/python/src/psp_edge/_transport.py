@@ -1,6 +1,6 @@
 """Sends the attempts of a request over HTTP, synchronously or not.
 
-Each attempt has a connection of its own, so a client needs no closing and is bound to no thread or event loop.
+The process keeps the connections, so a client needs no closing and is bound to no thread or event loop.
 Redirects are not followed: the key goes to named nodes only.
 """
 
@@ -66,7 +66,7 @@ class _Exchange:
     def run(self) -> Answer | PSPError:
         try:
             with (
-                httpx.Client(**self.connection.settings) as http,
+                self.connection.client() as http,
                 http.stream(**self.arguments, extensions={"trace": self.connection.trace}) as response,
             ):
                 for chunk in response.iter_bytes():
@@ -78,6 +78,7 @@ class _Exchange:
     def start(self, *, in_thread: bool) -> futures.Future[Answer | PSPError]:
         """Runs the attempt. Unlike that of an executor, its thread does not delay the end of the process."""
         future: futures.Future[Answer | PSPError] = futures.Future()
+        future.set_running_or_notify_cancel()
 
         def run() -> None:
             try:
@@ -92,21 +93,6 @@ class _Exchange:
                 return future
         run()
         return future
-
-    async def run_async(self) -> Answer | PSPError:
-        async def exchange() -> Answer:
-            async with (
-                httpx.AsyncClient(**self.connection.settings) as http,
-                http.stream(**self.arguments, extensions={"trace": self.connection.trace_async}) as response,
-            ):
-                async for chunk in response.aiter_bytes():
-                    self.receive(response, chunk)
-                return self.answer(response)
-
-        try:
-            return await asyncio.wait_for(exchange(), self.timeout)
-        except FAILURES as failure:
-            return self.fail(failure)
 
 
 def send(cluster: Cluster, request: Request) -> Answer:
@@ -131,20 +117,22 @@ def send(cluster: Cluster, request: Request) -> Answer:
 
 
 async def send_async(cluster: Cluster, request: Request) -> Answer:
-    """As `send`, without blocking the event loop."""
+    """As `send`, without blocking the event loop. Attempts run on threads, whose connections outlive the loop."""
     attempts = Attempts(cluster, request)
-    running: dict[asyncio.Task[Answer | PSPError], Attempt] = {}
+    running: dict[asyncio.Future[Answer | PSPError], _Exchange] = {}
     try:
         while True:
             if attempt := attempts.next():
-                running[asyncio.create_task(_Exchange(cluster, request, attempt).run_async())] = attempt
+                exchange = _Exchange(cluster, request, attempt)
+                running[asyncio.wrap_future(exchange.start(in_thread=True))] = exchange
             if not running:
                 await asyncio.sleep(attempts.wait or 0)
             elif done := (await asyncio.wait(running, timeout=attempts.wait, return_when=asyncio.FIRST_COMPLETED))[0]:
                 ended = done.pop()
-                if answer := attempts.judge(running.pop(ended), ended.result()):
+                if answer := attempts.judge(running.pop(ended).attempt, ended.result()):
                     return answer
     finally:
-        for task in running:
-            task.cancel()
+        for future, exchange in running.items():
+            future.cancel()
+            exchange.connection.abort()
         cluster.endpoints.probe()
