@@ -185,6 +185,16 @@ test('a cookie that the site clears is no outage, and a rollback does not end it
   assert.equal(await health(), 'needs_login');
 });
 
+test('a maintenance page revives no login, and unsaved changes get a warning', RARE, async (t) => {
+  const { shop, sessions, warnings, visit, health } = await loggedIn(t);
+  await visit('/home');
+  sessions.clear();
+  await visit('/home', { then: (page) => page.evaluate('localStorage.cart = "tea"') });
+  shop.refuse = () => [200, {}, 'Back soon'];
+  await visit('/home');
+  assert.deepEqual([await health(), /were not saved/.test(warnings.join())], ['needs_login', true]);
+});
+
 test('PSP_DEBUG logs requests and decisions, and no value', RARE, async (t) => {
   const { name, sessions, url, run } = await loggedIn(t);
   const log = await run(['check', name, '--url', url('/home?code=hush')], { PSP_DEBUG: '1' })

@@ -100,8 +100,8 @@ export class Health {
         .some(({ domain }) => domain.startsWith('.') && `.${host}`.endsWith(domain));
       return isShared ? copy.sites.status(site).hosts.find(({ check }) => check)?.check : undefined;
     }
-    const { check, failing, failed } = recordOf(copy, host) ?? {};
-    const mayMend = failing && !last.hasOutage && (check?.until ?? isSamePage(url ?? '', failed?.url));
+    const { check, failing } = recordOf(copy, host) ?? {};
+    const mayMend = failing && !last.hasOutage && check?.until;
     return url !== undefined && (verdict ? verdict.status === 'unknown' : mayMend) ? { ...check, url } : undefined;
   }
 
@@ -196,13 +196,7 @@ export class Health {
     // A selector that is not stored yet may be misspelt.
     if (last.sight?.hasUntil === false && last.until !== record?.check?.until) last.sight.hasUntil = undefined;
     const verdict = verdictOf(visit, { page, isStored, cleared: await this.#cleared(site) });
-    if (!verdict) {
-      // This page has shown a logout before, and now shows none.
-      const isMended = last.isProbe && last.status === 200 && !last.hasOutage && last.sight?.hasSignIn === false &&
-        !last.refusal && record?.failed?.inferred && isSamePage(last.url, record.failed.url);
-      return { visit, url: last.url, verdict: isMended ? { status: 'ok' } : undefined };
-    }
-    if (verdict.status === 'ok') return { visit, url: last.url, verdict };
+    if (!verdict || verdict.status === 'ok') return { visit, url: last.url, verdict };
     // A test can mock anything that a page shows or a script gets.
     const isMockable = copy.isIsolated && !(isStored && last.refusal?.url === last.url && last.refusal.hasCredential);
     const isExcused = visit.refusedGeneration === undefined && (isMockable || copy.isIn(copy.doubtful, site));

@@ -24,6 +24,7 @@ function warningOf(site: string, outcome: Outcome): string | undefined {
   if (outcome.kind === 'superseded') return lost('The changes', 'another agent has replaced the login');
   if (outcome.kind === 'changes' && outcome.isPartial) return lost('Some changes', 'another agent has made others');
   if (outcome.kind === 'logout') return `A logout of ${site} was saved, so it needs a new login, or a \`rollback\`.`;
+  if (outcome.kind === 'guest') return `The changes to ${site} were not saved: its page seemed logged out.`;
   if (outcome.kind !== 'doubtful') return undefined;
   return `A page of ${site} lost its credentials, so its changes were not saved. The stored login may still work.`;
 }
@@ -48,7 +49,7 @@ export async function saveChanges(parts: Parts, logins: Logins, trust: Trust): P
       const isExclusive = settings.isExclusive && trust !== 'cautious';
       const circumstances = { copy, tokens, isExclusive, isChecked: trust === 'checked' };
       const outcomes = changedSites(parts, logins, ours).map((site) => ({ site, ...merge(site, ours, circumstances) }))
-        .filter(({ kind }) => trust !== 'cautious' || (kind !== 'logout' && kind !== 'doubtful'));
+        .filter(({ kind }) => trust !== 'cautious' || !['logout', 'doubtful', 'guest'].includes(kind));
       // A rollback does not undo what the site has ended, and the report of health has its own warning.
       const isBySite = (site: string) => !['logout', 'cleared'].includes(logins.logoutAt(site).cause);
       warnings.push(...outcomes.filter(({ site, kind }) => kind !== 'logout' || !isBySite(site))

@@ -20,6 +20,8 @@ export type Outcome =
   | { kind: 'changes'; state: StorageState; places: string[]; isPartial: boolean }
   /** The page has logged out, but the stored login may still work. */
   | { kind: 'doubtful' }
+  /** The page seems logged out, so its state may be a guest's. */
+  | { kind: 'guest' }
   /** The stored login is another one. */
   | { kind: 'superseded' }
   | { kind: 'none' };
@@ -66,7 +68,7 @@ export function merge(site: string, state: StorageState, circumstances: Circumst
   const isDoubtful = isStale || copy.isIn(copy.doubtful, site) || copy.isIn(copy.excused, site);
   if (!isChecked && isDoubtful && mayLoseLogin(base, ours)) return { kind: 'doubtful' };
   if (!isChecked && losesLogin(base, ours)) return { kind: 'logout' };
-  if (copy.isIn(copy.ended, site)) return { kind: 'none' };
+  if (copy.isIn(copy.ended, site)) return { kind: 'guest' };
   const entries = changed.flatMap((place) => own.get(place) ?? []);
   const hasSpent = [...own.values()].some((entry) => tokens.isOutdated(entry));
   // Credentials that no shared rotation explains. Without a sign-in, access tokens and added cookies are mere changes.
