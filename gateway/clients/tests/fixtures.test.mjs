@@ -35,6 +35,27 @@ async function recordings(cwd) {
   return (value) => files.filter((_, index) => texts[index].includes(value));
 }
 
+test('pytest says why a login has failed, without its password', RARE, async (t) => {
+  const { cluster, site } = await setUp(t);
+  const env = { ...cluster.env, SITE: site.url, PASSWORD: site.password };
+  const flags = ['--tb=long', '--showlocals', '-vv', '--junitxml=junit.xml'];
+  const { cwd, output } = await runSuite('pytest', cluster.folder, { suite: 'failures', flags, env });
+  assert.match(output, /3 failed.* 2 errors/, output);
+  for (const text of [output, await readFile(join(cwd, 'junit.xml'), 'utf8')]) {
+    assert.deepEqual(text.split('\n').filter((line) => line.includes(site.password)), []);
+    assert.match(text, /line \d+, in misses_the_field.*Element is not an.*fill\("\*+"\).*no form/s);
+    for (const cause of [/waiting for get_by_text/, /NotLoggedInError/, /total += 42/]) assert.match(text, cause);
+  }
+});
+
+test('Playwright Test says why a login has failed, without its password', RARE, async (t) => {
+  const { cluster, site } = await setUp(t);
+  const env = { ...cluster.env, SITE: site.url, PASSWORD: site.password };
+  const { cwd, output } = await runSuite('Playwright Test', cluster.folder, { suite: 'failures', trace: 'on', env });
+  assert.match(output, /getByText\('Welcome'\).*Element is not an.*2 failed/s);
+  assert.deepEqual([output.includes(site.password), (await recordings(cwd))(site.password)], [false, []]);
+});
+
 for (const runner of RUNNERS) {
   test(`${runner} saves only logins and rotations, and records no other secret`, RARE, async (t) => {
     const [{ cluster, site, psp }, mail] = [await setUp(t), randomUUID()];

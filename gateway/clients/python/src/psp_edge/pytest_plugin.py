@@ -6,6 +6,7 @@ The marker `login` does the same, unless the project registers a marker of that 
 """
 
 import re
+import traceback
 from collections.abc import AsyncIterator, Callable, Generator, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from functools import partial
@@ -24,6 +25,10 @@ from ._sharing.pool import Pool
 from ._sharing.runtime import Blocking
 
 _MARKER_HELP = "(name, **options): gives `context` and `page` a login of PSP Edge"
+_TYPED = re.compile(r'(?<=\b(?:fill|type)\(").*(?="\))|(?<= value=")[^"\n]*')
+"""Playwright's call log quotes typed text, and the attributes of the field."""
+_FIELD = re.compile(r"^(.*?)- '?textbox\b.*(?:\n\1 .*)*", re.MULTILINE)
+"""A failed `expect` has a snapshot of the page, with the content of each field."""
 
 
 class _NotPassedError(Exception):
@@ -45,11 +50,24 @@ def _is_ours(marker: Any, config: Any) -> bool:
     return all(line.endswith(_MARKER_HELP) for line in lines) and bool(marker.args or "name" in marker.kwargs)
 
 
+def _without_secrets(error: BaseException) -> str:
+    """Python's own traceback has neither arguments nor variables. pytest's summary shows the first line."""
+    start = error.__traceback__
+    while start and start.tb_frame.f_globals.get("__name__", "").startswith(("_pytest.", "pluggy.")):
+        start = start.tb_next
+    summary = f"{type(error).__name__}: {error}".splitlines()[0]
+    text = "".join([summary, "\n\n", *traceback.format_exception(type(error), error, start)])
+    return _FIELD.sub(r"\1- textbox ***", _TYPED.sub("***", text))
+
+
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: Any) -> Generator[None, Any, None]:
-    """Notes the result, which a fixture cannot see otherwise."""
+def pytest_runtest_makereport(item: Any, call: Any) -> Generator[None, Any, None]:
+    """Notes the result, which a fixture cannot see otherwise, and keeps passwords out of the report."""
     report = (yield).get_result()
     item._psp_has_passed = report.when == "call" and report.passed
+    # The report of a skipped test is a tuple, without a traceback.
+    if call.excinfo and getattr(item, "_psp_has_secrets", False) and not isinstance(report.longrepr, tuple):
+        report.longrepr = _without_secrets(call.excinfo.value)
 
 
 def _configured(request: Any) -> dict[str, Any]:
@@ -84,6 +102,8 @@ def _with_identity(psp: PSP, name: str, browser: Any, make_context: Callable[[],
 def _logged_in(
     request: Any, name: str, given: dict[str, Any], make_context: Callable[[], Any]
 ) -> Iterator[tuple[Any, str]]:
+    # The options may have a password, so any failure outside the test's own work could show it.
+    had_secrets, request.node._psp_has_secrets = getattr(request.node, "_psp_has_secrets", False), True
     psp, browser = PSP(), request.getfixturevalue("browser")
     options, locking = _options_for(request, given), given.get("lock")
 
@@ -101,7 +121,9 @@ def _logged_in(
         with suppress(_NotPassedError), Blocking(psp._sharing.use(name, Lent(browser, context), options, locking)):
             if _configured(request).get("offline"):
                 context.set_offline(True)
+            request.node._psp_has_secrets = had_secrets or options.create
             yield context, name
+            request.node._psp_has_secrets = True
             if not getattr(request.node, "_psp_has_passed", False):
                 raise _NotPassedError
 

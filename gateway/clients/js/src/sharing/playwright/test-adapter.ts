@@ -16,6 +16,14 @@ interface Hiding {
   _wrapApiCall?: <T>(calls: () => Promise<T>, options: { internal: true }) => Promise<T>;
 }
 
+function hideTyped(error: unknown, seen = new Set<Error>()): void {
+  if (!(error instanceof Error) || seen.has(error)) return;
+  for (const part of ['message', 'stack'] as const) Reflect.set(error, part, error[part]?.replace(TYPED, '***'));
+  // The runner attaches this snapshot of a failed `expect`, which has the content of each field.
+  delete (error as { matcherResult?: { ariaSnapshot?: string } }).matcherResult?.ariaSnapshot;
+  hideTyped(error.cause, seen.add(error));
+}
+
 export class TestAdapter extends PlaywrightAdapter {
   #isPaused = false;
 
@@ -66,9 +74,7 @@ export class TestAdapter extends PlaywrightAdapter {
   override run(callback: 'check' | 'login', page: Page): ReturnType<Adapter['run']> {
     if (page.context() === this.lent) return super.run(callback, page);
     return this.#hidden(() => super.run(callback, page)).catch((error: unknown) => {
-      for (const part of ['message', 'stack'] as const) {
-        if (error instanceof Error) Reflect.set(error, part, error[part]?.replace(TYPED, '***'));
-      }
+      hideTyped(error);
       throw error;
     });
   }
