@@ -5,6 +5,7 @@ import { after, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { chromium } from 'playwright';
 import { PSP } from '../js/dist/index.js';
+import { Transport } from '../js/dist/transport.js';
 import { RUNNERS, runSuite, withKey } from './fixtures/runners.mjs';
 import { cookieAt, startSite } from './fixtures/site.mjs';
 import { startCluster } from './support/cluster.mjs';
@@ -30,6 +31,15 @@ const check = (page) => page.getByText('Sign out').isVisible();
 const envFor = async (prefix) =>
   ({ ...(await withKey(cluster, { role: 'member', prefix })), SITE: site.url, POOL: prefix, PASSWORD: site.password });
 
+/** Resolves when the next request for a lock leaves. */
+function lockRequest(t) {
+  const { send } = Transport.prototype;
+  return new Promise((resolve) => t.mock.method(Transport.prototype, 'send', function (request, ...rest) {
+    if (request.method === 'POST' && request.path === '/lock') resolve('waits');
+    return send.call(this, request, ...rest);
+  }));
+}
+
 /** `good` has a tracker's expired cookie. `expired` and `reported` are known to be dead, and `ended` is not. */
 async function mixedPool(prefix) {
   const [good, expires] = [site.stateOf(`${prefix}.good`), Math.ceil(Date.now() / 1000) + 2];
@@ -51,13 +61,13 @@ test('a pool without logins, and a wrong argument, fail immediately', async () =
   await assert.rejects(psp.lease('qa.*', browser, { create: true }, nameOf), /neither `create`/);
 });
 
-test('each lease gets another login, and a waiter gets one that returns', async () => {
+test('each lease gets another login, and a waiter gets one that returns', async (t) => {
   await Promise.all(['two.1', 'two.2', 'twofold'].map(save));
   await psp.lease('two.*', browser, async (_context, first) => {
     const { second, waiting } = await psp.lease('two.*', browser, async (_other, name) => {
       await assert.rejects(psp.lease('two.*', browser, NOW, nameOf), { code: 'locked', message: /two.1 is held by/ });
       const third = psp.lease('two.*', browser, nameOf);
-      assert.equal(await Promise.race([third, sleep(300, 'waits')]), 'waits');
+      assert.equal(await Promise.race([third, lockRequest(t)]), 'waits');
       return { second: name, waiting: third };
     });
     assert.deepEqual([first, second].sort(), ['two.1', 'two.2']);
@@ -65,15 +75,21 @@ test('each lease gets another login, and a waiter gets one that returns', async 
   });
 });
 
-test('a waiter does not get a login that its holder has reported', async () => {
+test('a waiter does not get a login that its holder has reported', async (t) => {
   await save('last.1');
   const [waiting] = await psp.lock('last.1', async () => {
     const lease = psp.lease('last.*', browser, { lock: { waitSeconds: 2 } }, nameOf).catch(({ message }) => message);
-    await sleep(300);
+    await Promise.race([lease, lockRequest(t)]);
     await psp.report('last.1', { site: site.url, status: 'needs_login' });
     return [lease];
   });
   assert.match(await waiting, /no free, healthy login/);
+});
+
+test('a pool without a working login gives up after ten seconds', { ...RARE, timeout: 60_000 }, async () => {
+  await save('dead.1');
+  await psp.report('dead.1', { site: site.url, status: 'needs_login' });
+  await assert.rejects(psp.lease('dead.*', browser, nameOf), { code: 'needs_login', message: /for 10 s/ });
 });
 
 test('a lost lease fails the work', async () => {
