@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { pageOf, storedSelector } from '../js/dist/cli/login-check.js';
-import { withNeeded } from '../js/dist/cli/login-choice.js';
+import { storedProviders, withNeeded } from '../js/dist/cli/login-choice.js';
 import { doubtOf, stillWorking } from '../js/dist/cli/login-verdict.js';
 import { Sites } from '../js/dist/sharing/api.js';
 
@@ -52,6 +52,17 @@ test('the identity provider is saved only if the login can be nowhere else', () 
   const unclear = needs(cookie('u', '0123456789abcdef'));
   assert.deepEqual(unclear.chosen, [SITE]);
   assert.match(unclear.note, /--sites shop\.example,id\.example/);
+});
+
+test('a renewal takes a stored provider, unless that is the login for something else', () => {
+  const found = { state: stateOf([NEW, { ...NEW, domain: 'id.example' }]), passed: [SITE, 'id.example'] };
+  const takes = (provider, own = { stored: true }) =>
+    storedProviders(found, SITE, new Sites({ sites: { [SITE]: own, 'id.example': { stored: true, ...provider } } }))
+      .includes('id.example');
+  const hosts = [{ host: 'mail.id.example' }];
+  assert.deepEqual([takes({}), takes({ hosts, health: 'needs_login' })], [true, true]);
+  for (const provider of [{ stored: false }, { hosts }, { group: ['crm.example'] }]) assert.ok(!takes(provider));
+  assert.ok(!takes({}, {}), 'a first login');
 });
 
 test('the stored page has no secret, and neither signs in nor out', () => {

@@ -2,6 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
+import { rm } from 'node:fs/promises';
+import { dirname } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { chromium } from 'playwright';
 import { PSP } from '../js/dist/index.js';
@@ -85,6 +87,23 @@ describe('a login by hand', { skip: RARE.skip }, () => {
     await psp.use(name, browser, { url: site.orders }, async (context) => {
       assert.match(await (await (await context.newPage()).goto(site.orders)).text(), /Welcome/);
     });
+  });
+
+  test('renews a provider that only --sites has added, without making a group', RARE, async (t) => {
+    const { site, logIn } = await scene(t);
+    for (const words of [[site.at('shop'), ...UNTIL, '--sites', 'shop.localhost,id.localhost'], []]) {
+      await (await logIn(words)).ends(0, /Saved shop\.localhost, id\.localhost as/);
+    }
+    await (await logIn(['--sites', 'shop.localhost'])).ends(0, /Saved shop\.localhost as/);
+  });
+
+  test("does not replace the name's own login at its provider", RARE, async (t) => {
+    const { name, site, logIn } = await scene(t, { cookie: undefined });
+    await psp.save(name, [{ name: 'sso', value: 'bob', domain: 'id.localhost', path: '/', httpOnly: true }]);
+    const login = await logIn([site.at('shop'), ...UNTIL]);
+    const said = await login.ends(1, /stored login of id\.localhost may still work/);
+    await rm(dirname(/--from-file "(.*login\.json)"/.exec(said)[1]), { recursive: true });
+    assert.equal((await psp.load(name)).cookies[0].value, 'bob');
   });
 
   test('takes a provider in a popup, and stores no page that needs a POST', RARE, async (t) => {

@@ -18,12 +18,28 @@ export function only(state: StorageState, sites: string[]): StorageState {
   return { ...partOf(state, (host) => sites.includes(siteAt(host))), browserContext: state.browserContext };
 }
 
+/** Whether a stored site is known to have the login for a page of `home`. */
+export function serves(stored: Sites, site: string, home: string): boolean {
+  return stored.status(site).hosts.some(({ host = '' }) => siteAt(host) === home);
+}
+
+/** The stored sites through which a renewal has led. One that works as the login for something else stays as it is. */
+export function storedProviders({ state, passed = [] }: Found, home: string, stored: Sites): string[] {
+  if (!stored.status(home).stored && !stored.names.some((site) => serves(stored, site, home))) return [];
+  return passed.filter((site) => {
+    const { stored: isStored, group, hosts, health } = stored.status(site);
+    return isStored && group.length === 0 && (hosts.length === 0 || health === 'needs_login') &&
+      sitesOf(state).includes(site);
+  });
+}
+
 /** The sites that a login needs. */
 export interface Needs {
   chosen: string[];
   /** Those of them that the person has not chosen. They form a group with the others. */
   joined: string[];
-  /** What to tell the person about an identity provider. */
+  /** An identity provider that may have the login, and what to tell the person about it. */
+  provider?: string;
   note?: string;
 }
 
@@ -45,7 +61,8 @@ export function withNeeded(found: Found, given: string[], stored: Sites): Needs 
     ? `If agents are logged out, log in again with --sites ${[...given, provider].join()}.`
     : `The login is at ${provider}, so agents get that site.`);
   if (provider && !isUnclear) joined.push(provider);
-  return { chosen: [...new Set([...(isConfirmed && joined.length > 0 ? present : given), ...joined])], joined, note };
+  const chosen = [...new Set([...(isConfirmed && joined.length > 0 ? present : given), ...joined])];
+  return { chosen, joined, provider, note };
 }
 
 /** Why the server would refuse these sites: it saves a group only as a whole. */

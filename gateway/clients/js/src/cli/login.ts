@@ -12,7 +12,9 @@ import { hostOf } from '../sharing/states.js';
 import type { StorageState } from '../types.js';
 import { launchOptions } from './chromium.js';
 import { remember, storedPage, storedSelector } from './login-check.js';
-import { askForSites, askToReplace, groupProblem, notPortable, only, savable, withNeeded } from './login-choice.js';
+import {
+  askForSites, askToReplace, groupProblem, notPortable, only, savable, serves, storedProviders, withNeeded,
+} from './login-choice.js';
 import { inDoubt, rescue, savePatiently } from './login-save.js';
 import { doubtOf, stillWorking } from './login-verdict.js';
 import { type Found, type Sign, fromRunning, fromWindow } from './login-window.js';
@@ -25,6 +27,8 @@ import { connect, hasTerminal, say } from './terminal.js';
 export interface LoginOptions {
   /** The sites to save. Default: that of the URL, with the others of its stored group. */
   sites?: string[];
+  /** Whether a renewal also saves the stored sites through which it has led. Default: only without `sites`. */
+  renewsProviders?: boolean;
   /** A selector that shows that the person is logged in. Default: the stored one. Without any, it is a guess. */
   until?: string;
   /** A glob for the URL of the refresh request. It is stored with the sites. */
@@ -127,8 +131,10 @@ export async function logInByHand(
     tell(`The stored selector ${until} did not confirm the login. If the site has changed, give a new --until.`);
   }
   const needs = named ? undefined : withNeeded(found, wanted, stored.sites);
-  if (needs?.note) tell(needs.note);
-  let chosen = needs?.chosen ?? wanted;
+  const renewed = (options.renewsProviders ?? !named) ? storedProviders(found, siteAt(home), stored.sites) : [];
+  const joined = needs?.joined.filter((site) => !renewed.includes(site)) ?? [];
+  if (needs?.note && !renewed.includes(needs.provider ?? '')) tell(needs.note);
+  let chosen = [...new Set([...(needs?.chosen ?? wanted), ...renewed])];
   const present = sitesOf(found.state);
   const doubt = doubtOf(found, chosen);
   const hasChosen = chosen.some((site) => present.includes(site));
@@ -144,14 +150,14 @@ export async function logInByHand(
 
   const sites = savable(found, chosen, stored.sites);
   const state = only(found.state, sites);
-  const group = needs?.joined.some((site) => sites.includes(site)) && sites.length > 1 ? sites : undefined;
+  const group = joined.some((site) => sites.includes(site)) && sites.length > 1 ? sites : undefined;
   // A running browser may have the very token that an interrupted refresh has spent.
   const save = { sites, refresh, group, isNewLogin: opensWindow };
   // The command with the file is the person's answer to a refusal.
   const visited = found.requested ?? [start, ...(options.sites ?? [])].map(hostOf);
   // The name may have a login of its own at a provider that the person has not chosen.
-  const hasOwnLogin = (site: string) => needs?.joined.includes(site) && !wanted.includes(site) &&
-    !stored.sites.status(site).hosts.some(({ host = '' }) => siteAt(host) === siteAt(home));
+  const hasOwnLogin = (site: string) =>
+    joined.includes(site) && !wanted.includes(site) && !serves(stored.sites, site, siteAt(home));
   const replaces = found.isConfirmed || isFile ? sites.filter((site) => !hasOwnLogin(site)) : [];
   const pending = { state, save, visited, signal, tell, replaces };
   if (doubt && !asks) {
