@@ -155,6 +155,21 @@ test('a failure on staging says nothing about production', RARE, async (t) => {
     .ends(0, /staging.shop.localhost needs a login.*\/\/staging.*app.shop.localhost has not fail/s);
 });
 
+test('a new login at staging works, and leaves the alarm of production', RARE, async (t) => {
+  const { name, psp, sessions, url, visit, status } = await loggedIn(t, ['app', 'staging']);
+  for (const host of sessions.keys()) {
+    await psp.report(name, { site: SITE, url: url('/', host), status: 'needs_login' });
+  }
+  const renew = async (host) => {
+    const cookie = { name: 'sid', value: randomUUID(), url: url('/', host), httpOnly: true };
+    sessions.set(host, cookie.value);
+    const login = (page) => page.context().addCookies([cookie]).then(() => page.goto(url('/plain', host)));
+    await visit('/plain', { host, login, ...(host === 'app' && { url: url('/plain') }) });
+    return (await status()).health;
+  };
+  assert.deepEqual([await renew('staging'), await renew('app')], ['needs_login', 'unknown']);
+});
+
 test('`check` stores a page and a selector that work, and its exit code tells the result', RARE, async (t) => {
   const { name, psp, shop, sessions, url, run, health } = await loggedIn(t);
   await run(['check', name]).ends(2, /has no page to visit/);

@@ -143,6 +143,20 @@ test('only new credentials of the site end a wait', async (t) => {
   assert.equal(await wait(name), 'waiting', 'a deletion');
 });
 
+test("another host's failure does not prolong a wait", async (t) => {
+  const [{ call, wait }, name] = [await connect(t), 'hosts'];
+  const fails = (url) => psp.report(name, { site: 'shop.example', url, status: 'needs_login' });
+  await psp.save(name, stateWith('first'));
+  await fails(URL_OF_SHOP);
+  await call('request_login', { name, url: URL_OF_SHOP });
+  await psp.save(name, stateWith('second'));
+  await fails('https://staging.shop.example/');
+  assert.equal(await wait(name), 'renewed');
+  await fails(URL_OF_SHOP);
+  assert.equal(await wait(name), 'waiting');
+  await psp.delete(name);
+});
+
 test("a model's text stays text in the command", async (t) => {
   const { call, refused } = await connect(t);
   const echo = join(folderWith(t), 'echo');

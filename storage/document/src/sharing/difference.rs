@@ -42,6 +42,8 @@ pub(super) struct Difference {
     pub(super) changes_content: bool,
     /// Whether a member, or its credentials, would be removed.
     pub(super) removes: bool,
+    /// The failing hosts for which the save has no new login.
+    pub(super) still_failing: Vec<String>,
 }
 
 impl Difference {

@@ -8,6 +8,7 @@ use primitives::sharing::SharingRefusal;
 
 use super::difference::{Difference, Member};
 use super::entry::{Details, Entry, Report, SOON};
+use super::renewal::Renewal;
 use super::restoration::Restoration;
 use super::table::SiteTable;
 use super::types::{Circumstances, SaveBySite};
@@ -60,6 +61,7 @@ pub(super) struct Merge<'a> {
     pub(super) stored: Vec<SiteDigest>,
     /// See [`SiteTable::altered_good_sites`].
     pub(super) altered: BTreeSet<String>,
+    pub(super) renewal: Renewal,
     pub(super) outcome: Outcome,
 }
 
@@ -77,6 +79,7 @@ impl Merge<'_> {
             forgotten_refresh: table.forgotten_refresh,
             stored: Vec::new(),
             altered: BTreeSet::new(),
+            renewal: Renewal::default(),
             outcome: Outcome::default(),
         }
     }
@@ -91,6 +94,7 @@ impl Merge<'_> {
         if members.iter().any(|member| member.entry.details.is_some()) {
             difference.stored.refresh_tokens = refresh_tokens(members, &self.stored);
             difference.offered.refresh_tokens = refresh_tokens(members, offered);
+            difference.still_failing = self.renewal.still_failing(members, &difference);
         }
         let verdict = match self.restoration {
             Some(restoration) => self.decide_rollback(restoration, members, &difference),
@@ -395,16 +399,17 @@ impl Merge<'_> {
             && (details.is_logged_out
                 || (logs_out && details.has_worked() && self.restoration.is_none()));
         let replaces = verdict == Verdict::Replace;
-        details.report.take_if(|report| {
-            if report.is_ok {
-                replaces
-            } else {
-                // A site also rotates the cookies of a guest.
-                !logs_out && !is_logged_out && !self.is_rotation()
+        details.report.take_if(|report| report.is_ok && replaces);
+        let stays_out =
+            (logs_out || is_logged_out) && details.report.is_some_and(|report| !report.is_ok);
+        // A site also rotates the cookies of a guest.
+        if !stays_out && !self.is_rotation() {
+            for host in &mut details.hosts {
+                host.is_failing &= difference.still_failing.contains(&host.name);
             }
-        });
-        if !self.is_rotation() && details.report.is_none_or(|report| report.is_ok) {
-            details.end_failures("");
+            if !details.has_broken_host() {
+                details.report.take_if(|report| !report.is_ok);
+            }
         }
         details.is_logged_out = is_logged_out;
         if is_logged_out && details.report.is_none_or(|report| report.is_ok) {

@@ -8,6 +8,7 @@
 //! | `save`, `difference`, `merge` | a write of the document; the comparison and the decision for one site or group |
 //! | `change`, `settings` | reports and the steps of a refresh; patterns, groups and cookie names |
 //! | `hosts` | the check of each host, and when the login last worked and failed there |
+//! | `renewal` | which failing hosts a new login is for |
 //! | `answers` | the stored answers to refresh requests |
 //! | `marks` | the last good state of each site, and its last refresh |
 //! | `restoration`, `rollback` | the document of a rollback; its rules and its report |
@@ -26,6 +27,7 @@ mod history;
 mod hosts;
 mod marks;
 mod merge;
+mod renewal;
 mod restoration;
 mod rollback;
 mod save;

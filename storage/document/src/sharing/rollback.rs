@@ -12,6 +12,7 @@ use primitives::tagged_fields;
 
 use super::difference::{Difference, Member};
 use super::merge::{Merge, Verdict};
+use super::renewal::Renewal;
 use super::restoration::Restoration;
 use super::save::list;
 use super::table::{Coverage, SiteTable};
@@ -68,6 +69,7 @@ impl SiteTable {
             restoration: Some(&restoration),
             stored: present,
             altered: self.altered_good_sites(stored, sections)?,
+            renewal: Renewal::of(self, stored, sections)?,
             ..Merge::new(self, at)
         };
         let all = site::digests(sections)?;

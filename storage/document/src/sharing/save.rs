@@ -6,6 +6,7 @@ use primitives::sharing::SharingRefusal;
 use super::difference::Member;
 use super::entry::{Entry, Good, Login};
 use super::merge::{Merge, Outcome};
+use super::renewal::Renewal;
 use super::table::{Coverage, MAX_SITES, SiteTable};
 use super::types::{Circumstances, SaveBySite, SaveError, SiteSave};
 use crate::change::PreparedDocument;
@@ -45,6 +46,7 @@ impl SiteTable {
                 Vec::new()
             },
             altered: self.altered_good_sites(stored, &saved.sections)?,
+            renewal: Renewal::of(self, stored, &saved.sections)?,
             ..Merge::new(self, at)
         };
         let mut warnings = Vec::new();

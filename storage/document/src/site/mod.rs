@@ -7,6 +7,7 @@
 //! | `cookies`, `storage`, `databases`, `notes` | what counts of each part of a login |
 //! | `addresses` | cookies whose address is in their note |
 //! | `attributes` | changes of what does not count: flags, ends and schemas |
+//! | `by_host` | the digests of each host |
 //! | `tokens` | finds JWTs and other tokens in values |
 //! | `json` | lists, strings and hashes of stored JSON |
 //! | `splice` | combines the sites of two documents |
@@ -17,6 +18,7 @@
 
 mod addresses;
 mod attributes;
+mod by_host;
 mod changes;
 mod cookies;
 mod databases;
@@ -44,6 +46,7 @@ use crate::sections::Sections;
 use crate::tokenizer::Reader;
 
 pub(crate) use attributes::sites_with_other_attributes;
+pub(crate) use by_host::{HostDigests, digests_by_host};
 pub use changes::{Changes, Difference, EntryChange, changes};
 pub(crate) use cookies::{CookieFields, CookieTallies};
 pub use entries::EntryKind;

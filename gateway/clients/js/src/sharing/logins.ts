@@ -139,14 +139,15 @@ export class Logins {
     if (site === undefined) return undefined;
     if (sites.anyInGroup(site, ({ refreshState }) => refreshState === 'interrupted')) return REASONS.interrupted;
     const { health, reason } = sites.status(site);
-    if (settings.hasCheck || health !== 'needs_login') return undefined;
+    // An alarm that has outlasted the agent's own login is about another host, or about an expiry that does not count.
+    if (settings.hasCheck || health !== 'needs_login' || this.count > 0) return undefined;
     if (reason === 'reported') {
       const report = reportFor(copy, site, settings.url ?? (settings.hasLogin ? '' : undefined));
       // An inference can be wrong, so it stops no agent that has no way to a new login.
       const hasWay = settings.hasLogin || (settings.waitForLogin > 0 && !settings.isLent);
       return report === 'certain' || (report === 'inferred' && hasWay) ? REASONS.reported : undefined;
     }
-    return settings.hasLogin && this.count === 0 ? REASONS.end : undefined;
+    return settings.hasLogin ? REASONS.end : undefined;
   }
 
   /** Runs `check`, if there is one. Returns the reason for the user if it is false. */

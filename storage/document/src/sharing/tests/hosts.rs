@@ -60,6 +60,70 @@ fn a_working_host_does_not_end_the_failure_of_another() {
 }
 
 #[test]
+fn a_new_login_ends_only_the_failures_of_the_hosts_that_it_is_for() {
+    let new_login = SaveBySite {
+        is_new_login: true,
+        ..only(&[A])
+    };
+    for (before, after, is_renewed) in [
+        ("www.a=1 staging.a=1", "www.a=1 staging.a=2", false),
+        ("www.a=1 staging.a=1", "www.a=2 staging.a=1", true),
+        ("www.a=1 staging.a=1", "www.a=1", false),
+        ("www.a=1 .a~one", "www.a=1 .a~two new.a=1", false),
+        ("www.a~one staging.a~one", "www.a~one staging.a~two", false),
+        ("www.a~one staging.a~one", "www.a~two staging.a~one", true),
+        ("staging.a=1 b=1", "staging.a=2 b=2", false),
+        (".a=1", ".a=1 staging.a=1", false),
+        (".a=1 www.a=1", ".a=2 www.a=1", true),
+        ("a=1", "a=2", true),
+        ("api.a=1 www.a~dark", "api.a=2 www.a~dark", true),
+        ("www.a=1 b=1", "b=1", true),
+    ] {
+        for by_site in [None, Some(&new_login)] {
+            let mut session = Session::with(before);
+            session.see(true, checked(STAGING));
+            session.see(false, checked(LIVE));
+            session.write(body(after), by_site).unwrap();
+            let is_broken = session.status(A).health == Health::NeedsLogin;
+            assert_eq!(is_broken, !is_renewed, "{before} to {after}");
+            assert_eq!(session.failing().is_empty(), is_renewed, "{after}");
+        }
+    }
+}
+
+#[test]
+fn only_a_cookie_for_the_whole_domain_renews_its_subdomains() {
+    let mut session = Session::with("a=1 staging.a=1");
+    session.see(false, checked(STAGING));
+    session.see(false, checked(LIVE));
+    session.put("a=2 staging.a=1");
+    assert_eq!(session.failing(), [STAGING]);
+    assert_eq!(session.see(true, checked(LIVE)), Health::NeedsLogin);
+
+    session.see(false, checked(LIVE));
+    session.put(".a=3");
+    assert!(session.failing().is_empty());
+}
+
+#[test]
+fn a_token_in_storage_renews_its_own_host() {
+    let state = |live: &str, staging: &str| {
+        let origins = [(LIVE, live), (STAGING, staging)].map(|(host, token)| {
+            let token = token.repeat(16);
+            format!(r#"{{"origin":"https://{host}:8443","localStorage":{{"token":"{token}"}}}}"#)
+        });
+        format!(r#"{{"cookies":[],"origins":[{}]}}"#, origins.join(","))
+    };
+    let mut session = Session::with("");
+    session.write(state("a1", "b1"), None).unwrap();
+    session.see(false, checked(LIVE));
+    session.write(state("a1", "b2"), None).unwrap();
+    assert_eq!(session.failing(), [LIVE]);
+    session.write(state("a2", "b2"), None).unwrap();
+    assert!(session.failing().is_empty());
+}
+
+#[test]
 fn an_inference_corrects_an_inference_but_neither_a_check_nor_a_logout() {
     let mut session = Session::with("a=1 a~dark");
     assert_eq!(session.see(false, inferred(LIVE)), Health::NeedsLogin);

@@ -5,6 +5,7 @@ import type { PSP } from '../../client.js';
 import { SessionNotFoundError, hasCode, invalid, members } from '../../errors.js';
 import { NO_VERSION, Sites } from '../../sharing/api.js';
 import { changes } from '../../sharing/changes.js';
+import { needsLoginAt } from '../../sharing/protocol/hosts.js';
 import { Transport } from '../../transport.js';
 import { within } from '../files/within.js';
 import { type LoggedIn, logInByHand } from '../login.js';
@@ -20,6 +21,7 @@ const NO_WINDOW = ['display_missing', 'browser_missing', 'playwright_missing'];
 
 interface LoginRequest {
   name: string;
+  url: string;
   /** The site of the URL. */
   site: string;
   command: string;
@@ -69,7 +71,7 @@ export class LoginRequests {
     const before = await this.#inspect(name);
     const sites = before.withGroups(named);
     const command = commandFor(checked({ name, url, sites }));
-    const request: LoginRequest = { name, site: siteAt(url), command, before };
+    const request: LoginRequest = { name, url, site: siteAt(url), command, before };
     const all = [...this.#requests.values()];
     const open = all.filter(({ window }) => window !== undefined);
     if (open.some((other) => other.command === command)) return unfinished(request);
@@ -118,7 +120,8 @@ export class LoginRequests {
         say(line);
         shown();
       };
-      request.window = logInByHand(this.psp(), request.name, url, { sites, tell, signal: this.#closing.signal })
+      const options = { sites, renewsProviders: true, tell, signal: this.#closing.signal };
+      request.window = logInByHand(this.psp(), request.name, url, options)
         .then((saved) => ({ saved }), (error: Error) => ({ error }))
         .then((result) => {
           Object.assign(request, result, { window: undefined });
@@ -128,12 +131,12 @@ export class LoginRequests {
   }
 
   async #progressOf(request: LoginRequest): Promise<Progress> {
-    const { name, site, saved } = request;
+    const { name, url, site, saved } = request;
     const now = (request.seen = await this.#inspect(name));
     // A confirmed login may have all of its state at its identity provider.
     const holder = saved && !saved.sites.includes(site) ? (saved.sites[0] ?? site) : site;
     const isUsable = now.anyInGroup(holder, ({ stored }) => stored) &&
-      !now.anyInGroup(holder, ({ health }) => health === 'needs_login');
+      !now.anyInGroup(holder, (status) => needsLoginAt(status, url));
     if (saved?.unsaved.includes(site)) return failed(`${site} was not saved. ${saved.warnings.join(' ')}`);
     if (saved && !isUsable) return failed(`The person's login was saved, but ${site} needs a login again.`);
     if (saved) return { status: 'renewed', ...saved, next: 'Reload the site, and check that you are logged in.' };
@@ -143,10 +146,10 @@ export class LoginRequests {
   }
 
   /** A new version is not enough: tags, other sites and the merged saves of agents leave a site's generation. */
-  async #isRenewed({ name, site, before }: LoginRequest, now: Sites): Promise<boolean> {
+  async #isRenewed({ name, url, site, before }: LoginRequest, now: Sites): Promise<boolean> {
     if (now.body.id !== before.body.id) return true;
     if (now.status(site).savedGeneration <= before.status(site).generation) return false;
-    if (before.status(site).health === 'needs_login') return true;
+    if (needsLoginAt(before.status(site), url)) return true;
     // A logout raises the generation, too.
     const [version, since] = [now.body.version, before.body.version];
     const { sites } = await this.psp().changes(name, version, { since }).catch((error: unknown) => {

@@ -1,5 +1,6 @@
 // Tells apart the logins at the hosts of one site, such as staging and production.
 
+import type { SiteStatus } from '../api.js';
 import { credentialsOf } from '../credentials.js';
 import type { SiteHost } from '../explain.js';
 import { entriesOf, hostOf, partOf } from '../states.js';
@@ -38,6 +39,14 @@ export function isElsewhere(copy: WorkingCopy, site: string, hosts: string[]): b
 export function isUnproven(copy: WorkingCopy, site: string, hosts: string[]): boolean {
   const seen = seenHosts(copy, site);
   return seen.length > 0 ? !hosts.some((host) => seen.includes(bare(host))) : isElsewhere(copy, site, hosts);
+}
+
+/** Whether a site needs a login, unless a page's host is known and only other hosts fail. */
+export function needsLoginAt({ health, reason, hosts }: SiteStatus, url: string): boolean {
+  const failing = hosts.filter((it) => it.failing);
+  const isSpared = reason === 'reported' && failing.length > 0 && failing.every(({ host }) => host) &&
+    hosts.some((it) => !it.failing && bare(it.host ?? '') === bare(hostOf(url)));
+  return health === 'needs_login' && !isSpared;
 }
 
 /** What a site's report of `needs_login` means for an agent at a page, or at any page. */

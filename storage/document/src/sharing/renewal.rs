@@ -1,0 +1,96 @@
+//! Decides which failing hosts a new login is for. One at staging must not end the failure of production.
+
+use super::difference::{Difference, Member};
+use super::entry::Entry;
+use super::hosts::Host;
+use super::table::SiteTable;
+use crate::error::DocumentError;
+use crate::sections::Sections;
+use crate::site::{HostDigests, SiteDigest, digests_by_host};
+
+/// The hosts on both sides of a save. Empty unless a host is failing.
+#[derive(Default)]
+pub(super) struct Renewal {
+    stored: HostDigests,
+    offered: HostDigests,
+}
+
+impl Renewal {
+    pub(super) fn of(
+        table: &SiteTable,
+        stored: &Sections,
+        offered: &Sections,
+    ) -> Result<Self, DocumentError> {
+        if table.entries.iter().flat_map(failing).next().is_none() {
+            return Ok(Self::default());
+        }
+        Ok(Self {
+            stored: digests_by_host(stored)?,
+            offered: digests_by_host(offered)?,
+        })
+    }
+
+    /// The failing hosts of a site or group whose login the save does not renew.
+    ///
+    /// A host's login is its own credentials and the cookies of its domain. A host without any has it at an API or an
+    /// identity provider, so at any host that is not known to have a login of its own.
+    pub(super) fn still_failing(
+        &self,
+        members: &[Member<'_>],
+        difference: &Difference,
+    ) -> Vec<String> {
+        // The save removes the site, or repeats its login. Neither is about one host.
+        if self.offered.is_empty()
+            || difference.offered.content.is_none()
+            || !difference.changes_content
+        {
+            return Vec::new();
+        }
+        let by_credentials = difference.offered.credentials.is_some() && difference.changes_login();
+        let login = |digest: &SiteDigest| {
+            if by_credentials {
+                digest.credentials
+            } else {
+                Some(digest.content)
+            }
+        };
+        let entries = || members.iter().map(|member| &*member.entry);
+        let (mut present, mut changed) = (Vec::new(), Vec::new());
+        for entry in entries() {
+            let from_site = self.offered.range((entry.site.clone(), String::new())..);
+            for (key, digest) in from_site.take_while(|(key, _)| key.0 == entry.site) {
+                let Some(hash) = login(digest) else { continue };
+                present.push(key.1.as_str());
+                if self.stored.get(key).and_then(login) != Some(hash) {
+                    changed.push(key.1.as_str());
+                }
+            }
+        }
+        let has_own_login = |holder: &str| {
+            let mut known = entries().flat_map(|entry| &entry.details().hosts);
+            known.any(|host| applies(holder, host))
+        };
+        let is_renewed = |host: &Host| {
+            if present.iter().any(|holder| applies(holder, host)) {
+                changed.iter().any(|holder| applies(holder, host))
+            } else {
+                changed.iter().any(|holder| !has_own_login(holder))
+            }
+        };
+        let left = entries().flat_map(failing).filter(|host| !is_renewed(host));
+        left.map(|host| host.name.clone()).collect()
+    }
+}
+
+/// The failing hosts of a site, without the record for the site as a whole.
+fn failing(entry: &Entry) -> impl Iterator<Item = &Host> {
+    let hosts = entry.details().hosts.iter();
+    hosts.filter(|host| host.is_failing && !host.name.is_empty())
+}
+
+/// Whether a host gets what is stored for `holder`. Clients keep one record for a host with and without `www`.
+fn applies(holder: &str, host: &Host) -> bool {
+    let [one, other] =
+        [holder.trim_start_matches('.'), &host.name].map(|name| name.trim_start_matches("www."));
+    one == other || (holder.starts_with('.') && host.name.ends_with(holder))
+}
