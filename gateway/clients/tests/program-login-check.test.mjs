@@ -42,7 +42,8 @@ describe('a login by hand', { skip: RARE.skip }, () => {
     const [name, person] = [randomUUID(), await startPerson(t, display)];
     const logIn = async (words, options) => {
       const login = start(t, ['login', name, ...words], options);
-      await login.says(/Log in in the window/);
+      // Unlike a person, this one could log in before the command has looked at the page.
+      await login.says(settings?.banner ? /shows text=Welcome before the login/ : /Log in in the window/);
       await person.givesPassword();
       return login;
     };
