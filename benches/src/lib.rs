@@ -10,7 +10,7 @@
 //! | `peers/` | starts each system on this machine |
 //! | `comparison/` | compares the systems under the same loads; ratios and their targets |
 //! | `sweep/` | PSP Edge by number of clients and by session size; a table and charts |
-//! | `growth/` | PSP Edge by number of sessions and of shards; tables, exponents and charts |
+//! | `growth/` | PSP Edge by number of sessions, shards and nodes; tables, exponents and charts |
 //! | `dev_region.rs` | reads the addresses of a region of `pspd dev` |
 //! | `procs.rs` | processor time and memory of servers |
 //! | `bin/pspd-load.rs` | runs a load on a running region |

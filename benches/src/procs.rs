@@ -54,6 +54,18 @@ pub fn process_tree(root: u32) -> Vec<u32> {
     descendants(&all(), &[root]).into_iter().collect()
 }
 
+/// Returns the processor time of each of these processes, with its descendants.
+pub(crate) fn cpu_time_of_each(roots: &[u32]) -> Vec<Duration> {
+    let stats = all();
+    roots.iter().map(|root| of(&stats, &[*root]).cpu).collect()
+}
+
+/// Returns the processor time of all programs except this one and its descendants, which include the servers.
+pub(crate) fn others_cpu_time() -> Duration {
+    let own = usage(&[std::process::id()]).cpu;
+    machine_cpu_time().saturating_sub(own)
+}
+
 /// Returns the time that all processors of the machine have spent on programs.
 #[must_use]
 pub fn machine_cpu_time() -> Duration {

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use benches::peers::psp::Psp;
-use benches::peers::{BenchPaths, Peer as _};
+use benches::peers::{BenchPaths, Peer as _, Program};
 use benches::sweep::points::{self, Measured};
 use benches::sweep::report;
 use clap::Parser;
@@ -30,9 +30,9 @@ struct Args {
     /// Warm-up time before each load, in seconds.
     #[arg(long, default_value_t = 2.0)]
     warm_up: f64,
-    /// Path of the `pspd` program.
+    /// Path of the `pspd` program, and settings for its nodes: `PATH[,KEY=VALUE]...`.
     #[arg(long, default_value = "target/release/pspd")]
-    pspd: PathBuf,
+    pspd: Program,
     /// Folder for the data and the results.
     #[arg(long, default_value = ".run/bench")]
     folder: PathBuf,

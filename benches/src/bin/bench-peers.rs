@@ -17,10 +17,10 @@ use std::time::Duration;
 use benches::comparison::plan::SYSTEMS;
 use benches::comparison::turn::run_system;
 use benches::comparison::{CASES, Case, Measured, Plan, System, table};
-use benches::peers::{BenchPaths, etcd, nats, nginx, postgres, psp, redis, reference};
+use benches::peers::{
+    BenchPaths, Program, etcd, nats, nginx, postgres, psp, redis, reference, run_until_signal,
+};
 use clap::Parser;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::task::LocalSet;
 
 /// Compares PSP Edge with other systems under the same loads, one after another.
 #[derive(Debug, Parser)]
@@ -54,9 +54,12 @@ struct Args {
     /// Number of logins in users' work.
     #[arg(long, default_value_t = 20_000)]
     logins: usize,
-    /// Path of the `pspd` program.
+    /// Path of the `pspd` program, and settings for its nodes: `PATH[,KEY=VALUE]...`.
     #[arg(long, default_value = "target/release/pspd")]
-    pspd: PathBuf,
+    pspd: Program,
+    /// Another `pspd` program to compare with, such as the last release. It is written like `--pspd`.
+    #[arg(long)]
+    baseline: Option<Program>,
     /// Folder for the systems' data and the installed programs.
     #[arg(long, default_value = ".run/peers")]
     folder: PathBuf,
@@ -110,22 +113,24 @@ impl Args {
         Ok(BenchPaths {
             bin: folder.join("bin"),
             folder,
-            pspd: absolute(&self.pspd)?,
+            pspd: self.pspd.clone(),
             reference: absolute(&self.scripts)?.join("reference.mjs"),
             port: self.port,
         })
     }
 
     fn systems(&self) -> Vec<System> {
-        let wanted = |system: &System| {
-            self.only.is_empty() || *system == System::Psp || self.only.contains(system)
+        let wanted = |system: &System| match system {
+            System::Psp => true,
+            System::Baseline => self.baseline.is_some(),
+            _ => self.only.is_empty() || self.only.contains(system),
         };
         SYSTEMS.into_iter().filter(wanted).collect()
     }
 }
 
 fn main() -> ExitCode {
-    match run(&Args::parse()) {
+    match run_until_signal(run_rounds(&Args::parse())) {
         Ok(0) => ExitCode::SUCCESS,
         Ok(failed_turns) => {
             eprintln!("bench-peers: {failed_turns} turns failed");
@@ -138,30 +143,6 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(args: &Args) -> Result<u32, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| error.to_string())?;
-    LocalSet::new().block_on(&runtime, async {
-        let interrupted = async {
-            let listen = |kind| signal(kind).map_err(|error| error.to_string());
-            let mut int = listen(SignalKind::interrupt())?;
-            let mut term = listen(SignalKind::terminate())?;
-            tokio::select! {
-                _ = int.recv() => {}
-                _ = term.recv() => {}
-            }
-            Ok::<_, String>(())
-        };
-        // A signal drops the future of the rounds, and with it the running system, which ends its processes.
-        tokio::select! {
-            done = run_rounds(args) => done,
-            stopped = interrupted => stopped.and_then(|()| Err("stopped by a signal".to_owned())),
-        }
-    })
-}
-
 async fn run_rounds(args: &Args) -> Result<u32, String> {
     let (plan, paths) = (args.plan()?, args.paths()?);
     let mut systems = args.systems();
@@ -169,6 +150,10 @@ async fn run_rounds(args: &Args) -> Result<u32, String> {
     let count = if args.quick { 1 } else { args.rounds };
     for round in 1..=count {
         for system in &systems {
+            let mut paths = paths.clone();
+            if let (System::Baseline, Some(baseline)) = (system, &args.baseline) {
+                paths.pspd.clone_from(baseline);
+            }
             let mut on_result = |measured: Measured| {
                 println!("{}", measured.line());
                 results.push(measured);
@@ -184,7 +169,12 @@ async fn run_rounds(args: &Args) -> Result<u32, String> {
         systems.rotate_left(1);
     }
     print!("{}", table::medians(&results));
-    for ours in [System::PspAtLeaders, System::Psp, System::PspNoSkip] {
+    for ours in [
+        System::Psp,
+        System::Baseline,
+        System::PspAtLeaders,
+        System::PspNoSkip,
+    ] {
         if systems.contains(&ours) {
             print!("{}", table::ratios(&results, ours));
         }
@@ -203,7 +193,9 @@ async fn run_turn(
         return Ok(());
     }
     match system {
-        System::Psp => run_system::<psp::Psp>(paths, system, plan, round, on_result).await,
+        System::Psp | System::Baseline => {
+            run_system::<psp::Psp>(paths, system, plan, round, on_result).await
+        }
         System::PspAtLeaders => {
             run_system::<psp::PspAtLeaders<true>>(paths, system, plan, round, on_result).await
         }

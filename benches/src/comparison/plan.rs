@@ -19,6 +19,8 @@ pub enum System {
     PspAtLeaders,
     /// The same, without `Prefer: skip-unchanged` in the saves of logins.
     PspNoSkip,
+    /// Another program of PSP Edge, with the clients of [`Self::Psp`].
+    Baseline,
     /// etcd.
     Etcd,
     /// NATS JetStream.
@@ -36,8 +38,9 @@ pub enum System {
 }
 
 /// All systems, PSP Edge first.
-pub const SYSTEMS: [System; 10] = [
+pub const SYSTEMS: [System; 11] = [
     System::Psp,
+    System::Baseline,
     System::PspAtLeaders,
     System::PspNoSkip,
     System::Etcd,
@@ -55,6 +58,7 @@ impl System {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Psp => "psp",
+            Self::Baseline => "baseline",
             Self::PspAtLeaders => "psp-leaders",
             Self::PspNoSkip => "psp-no-skip",
             Self::Valkey => "valkey",
@@ -67,11 +71,19 @@ impl System {
         }
     }
 
+    /// Returns the name of the folder in which the system keeps its data.
+    pub(super) const fn folder(self) -> &'static str {
+        match self {
+            Self::Baseline => Self::Psp.name(),
+            _ => self.name(),
+        }
+    }
+
     /// Whether the system supports this load.
     #[must_use]
     pub fn supports(self, case: &Case) -> bool {
         match self {
-            Self::Psp | Self::PspAtLeaders | Self::Etcd | Self::Nats => true,
+            Self::Psp | Self::Baseline | Self::PspAtLeaders | Self::Etcd | Self::Nats => true,
             // These setups have no automatic failover.
             Self::Redis | Self::Postgres => !case.kills(),
             // Valkey has no automatic failover either. Its `WAITAOF` takes up to a second unless another write follows,

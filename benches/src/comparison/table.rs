@@ -195,12 +195,14 @@ const USERS: Compared = Metric::PerSecond.in_case("users", "requests/s of users'
 const WRITES: Compared = Metric::PerSecond.in_case("writes-c64", "writes/s, 64 clients");
 
 /// All targets.
-pub const TARGETS: [Target; 16] = [
-    USERS.with(System::Etcd, 1.5, 3.0),
+pub const TARGETS: [Target; 18] = [
+    USERS.with(System::Etcd, 3.0, 5.0),
+    USERS.with(System::Valkey, 0.65, 1.1),
     USERS.with(System::Nats, 1.2, 2.0),
     Metric::PerSecond
         .in_case("loads-64k", "repeated loads/s of 64 KiB")
         .with(System::Nginx, 0.5, 1.0),
+    WRITES.with(System::Baseline, 1.0, 1.6),
     WRITES.with(System::Etcd, 1.4, 2.5),
     WRITES.with(System::Nats, 0.75, 1.2),
     WRITES.with(System::Redis, 0.75, 1.2),
@@ -235,7 +237,7 @@ pub const TARGETS: [Target; 16] = [
 ];
 
 /// Returns the median. For an even number of values, it is the mean of the middle two.
-fn median(mut values: Vec<f64>) -> Option<f64> {
+pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_by(f64::total_cmp);
     let (low, high) = (values.len().checked_sub(1)? / 2, values.len() / 2);
     Some(f64::midpoint(values[low], values[high]))
@@ -301,7 +303,7 @@ pub fn ratios(results: &[Measured], ours: System) -> String {
     let name = ours.name();
     let mut out = format!("\n| what | beside | {name}/peer | of the rounds | must | goal | |\n");
     out.push_str("|---|---|---|---|---|---|---|\n");
-    for target in &TARGETS {
+    for target in TARGETS.iter().filter(|target| target.peer != ours) {
         let Some((ratio, low, high)) = ratio(results, ours, target) else {
             continue;
         };
@@ -376,6 +378,18 @@ mod tests {
         assert_eq!(median(vec![]), None);
         assert_eq!(median(vec![3.0, 1.0, 2.0]), Some(2.0));
         assert_eq!(median(vec![4.0, 1.0]), Some(2.5));
+    }
+
+    #[test]
+    fn a_baseline_is_compared_with_the_new_program_and_the_peers_but_not_with_itself() {
+        let results = [
+            measured(System::Psp, 1, 300.0, 0.1),
+            measured(System::Baseline, 1, 200.0, 0.1),
+            measured(System::Etcd, 1, 100.0, 0.1),
+        ];
+        assert!(ratios(&results, System::Psp).contains("| baseline | 1.50 |"));
+        let table = ratios(&results, System::Baseline);
+        assert!(table.contains("| etcd | 2.00 |") && !table.contains("| baseline |"));
     }
 
     #[test]

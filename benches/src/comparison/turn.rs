@@ -2,7 +2,7 @@
 //! After an error, its data and logs stay until the system starts again.
 
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use tokio::time::sleep;
 
 use super::{Case, Measured, Plan, System};
 use crate::load::{self, Load, LoadResult};
-use crate::logins::Logins;
-use crate::peers::{BenchPaths, Peer, signal};
+use crate::logins::{Logins, Mix};
+use crate::peers::{BenchPaths, Peer, clean, signal};
 use crate::procs;
 use crate::store::Store as _;
 
@@ -35,7 +35,7 @@ pub async fn run_system<P: Peer>(
     // Each kind of values gets an empty system, so that memory and disk show only its own.
     for cases in plan.cases.chunk_by(|one, other| one.mix == other.mix) {
         if cases.iter().any(|case| system.supports(case)) {
-            let (peer, folder) = (P::start(place).await?, place.folder.join(system.name()));
+            let (peer, folder) = (P::start(place).await?, place.folder.join(system.folder()));
             let (plan, nodes) = (
                 Plan {
                     cases: cases.to_vec(),
@@ -70,16 +70,6 @@ fn disk_bytes(folder: &Path) -> u64 {
         .sum()
 }
 
-/// Removes the data of a system, and syncs the disk. Otherwise the remaining writes would slow the next system down.
-async fn clean(folder: PathBuf) -> Result<(), String> {
-    let removed = tokio::task::spawn_blocking(move || {
-        let removed = std::fs::remove_dir_all(&folder);
-        rustix::fs::sync();
-        removed.map_err(|error| format!("{}: {error}", folder.display()))
-    });
-    removed.await.map_err(|error| error.to_string())?
-}
-
 async fn loads<P: Peer>(
     peer: &P,
     system: System,
@@ -108,6 +98,9 @@ async fn loads<P: Peer>(
         }
         if filled != Some(case.bytes) {
             load::fill(&store, &load, 0..load.keys).await?;
+            if case.mix == Some(Mix::Users) {
+                load::warm_caches(&store, &load, peer.nodes().len()).await?;
+            }
             filled = Some(case.bytes);
         }
         let mut tries = 0;
@@ -139,22 +132,16 @@ async fn once<P: Peer>(
     let nodes = peer.nodes();
     let beside = async {
         sleep(load.warm_up).await;
-        let before = others();
+        let before = procs::others_cpu_time();
         if let Some(pid) = victim {
             sleep(load.time.mul_f64(KILL_AFTER)).await;
             signal(pid, Signal::KILL)?;
             return Ok(0.0);
         }
         sleep(load.time).await;
-        let took = others().saturating_sub(before);
+        let took = procs::others_cpu_time().saturating_sub(before);
         Ok::<_, String>(took.as_secs_f64() / load.time.as_secs_f64().max(f64::EPSILON))
     };
     let (outcome, others) = tokio::join!(load::run(store, load, &nodes), beside);
     Ok((outcome?, others?))
-}
-
-/// Returns the processor time of all programs except this one and its descendants, which include the servers.
-fn others() -> Duration {
-    let own = procs::usage(&[std::process::id()]).cpu;
-    procs::machine_cpu_time().saturating_sub(own)
 }

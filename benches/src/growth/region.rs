@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use model::status::ClusterStatus;
-use serde::Deserialize;
+use model::status::{ClusterStatus, GroupPlacement};
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use crate::dev_region::{DevRegion, Node};
@@ -18,16 +18,18 @@ use crate::store::plain;
 const READY_TIMEOUT: Duration = Duration::from_mins(10);
 /// Interval of the checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// Placement has settled when it has stayed as planned for this time.
+const SETTLED_AFTER: Duration = Duration::from_secs(5);
 /// A replica counts as up to date if it is at most this many log entries behind its leader.
 const MAX_LAG: u64 = 64;
 
 /// The size of a region.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Shape {
     /// Number of nodes.
     pub nodes: u16,
-    /// Number of shards.
-    pub shards: u16,
+    /// Number of shards, unless it is the default.
+    pub shards: Option<u16>,
 }
 
 /// A running region.
@@ -51,12 +53,10 @@ impl Region {
         // Removes the file of an earlier run, which would be mistaken for the new one.
         drop(std::fs::remove_file(data.join("dev.json")));
         let began = Instant::now();
-        let mut command = Command::new(&place.pspd);
-        command
-            .args(["dev", "--nodes", &shape.nodes.to_string()])
-            .args(["--set", &format!("cluster.shards={}", shape.shards)])
-            .args(["--port", &place.port(0)?.to_string(), "--data"])
-            .arg(data);
+        let mut command = place.pspd.dev(shape.nodes, place.port(0)?, data);
+        if let Some(shards) = shape.shards {
+            command.args(["--set", &format!("cluster.shards={shards}")]);
+        }
         let mut supervisor = Server::start(&mut command, &data.join("supervisor.log"))?;
         loop {
             supervisor.check_running()?;
@@ -65,7 +65,7 @@ impl Region {
                     return Ok(Self {
                         dev,
                         data: data.to_owned(),
-                        pspd: place.pspd.clone(),
+                        pspd: place.pspd.path.clone(),
                         supervisor,
                     });
                 }
@@ -79,6 +79,41 @@ impl Region {
     #[must_use]
     pub fn processes(&self) -> Vec<u32> {
         self.dev.nodes.iter().map(|node| node.pid).collect()
+    }
+
+    /// Returns the present number of shards.
+    pub(super) async fn shards(&self) -> Result<u16, String> {
+        Ok(self.status().await?.shards)
+    }
+
+    async fn status(&self) -> Result<ClusterStatus, String> {
+        status(self.dev.nodes.first().ok_or("there is no node")?).await
+    }
+
+    /// Lowers the replicas of each shard to this number, and waits until no replica or leadership moves. A new region
+    /// has a replica on every node, unlike one that has grown to its size.
+    pub(super) async fn settle(&self, replicas: u16) -> Result<(), String> {
+        if self.dev.nodes.len() > usize::from(replicas) {
+            let status = self.status().await?;
+            let region = status.own_region().ok_or("the node knows no region")?;
+            self.pspd(&["region", "replicas", &region.name, &replicas.to_string()])?;
+        }
+        let (began, mut unsettled) = (Instant::now(), Instant::now());
+        while unsettled.elapsed() < SETTLED_AFTER {
+            if began.elapsed() > READY_TIMEOUT {
+                return Err(format!("placement has not settled in {READY_TIMEOUT:?}"));
+            }
+            sleep(SETTLED_AFTER / 10).await;
+            for node in &self.dev.nodes {
+                if !status(node)
+                    .await
+                    .is_ok_and(|status| is_settled(&status, replicas))
+                {
+                    unsettled = Instant::now();
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Kills the last node, wipes its disk and starts it. Returns the time until all leaders have it as an up-to-date
@@ -129,6 +164,8 @@ impl Region {
 
     fn pspd(&self, args: &[&str]) -> Result<(), String> {
         let mut command = Command::new(&self.pspd);
+        // These would override `--data`, and could name a real cluster.
+        command.env_remove("PSP_ADMIN").env_remove("PSP_ENDPOINT");
         let out = command.args(args).arg("--data").arg(&self.data).output();
         let out = out.map_err(|error| error.to_string())?;
         if out.status.success() {
@@ -166,12 +203,28 @@ async fn ready_region(data: &Path) -> Result<DevRegion, String> {
     let dev = DevRegion::read(data)?;
     for node in &dev.nodes {
         let status = status(node).await?;
-        let shards = status.groups.iter().filter(|it| it.is_shard());
+        status.own_region().ok_or("a node knows no region yet")?;
+        let shards = status.placement.iter().filter(|it| it.is_shard());
         if shards.filter(|it| it.leader.is_some()).count() != usize::from(status.shards) {
             return Err("a shard has no leader".to_owned());
         }
     }
     Ok(dev)
+}
+
+/// Whether a node sees all groups where they are planned, and has deleted the shards that it has left.
+fn is_settled(status: &ClusterStatus, replicas: u16) -> bool {
+    let is_as_planned = |group: &GroupPlacement| {
+        !group.is_moving()
+            && group.replicas.len() <= usize::from(replicas)
+            && group.leader.is_some()
+            && group.leader == group.target_leader
+    };
+    let is_own =
+        |group: &&GroupPlacement| group.is_shard() && group.replicas.contains(&status.node);
+    let held = status.groups.iter().filter(|group| group.is_shard());
+    status.placement.iter().all(is_as_planned)
+        && held.count() == status.placement.iter().filter(is_own).count()
 }
 
 /// Checks that each leader has as many up-to-date voters as there are nodes, without the lost id.
@@ -196,4 +249,22 @@ async fn caught_up(dev: &DevRegion, lost: u64) -> Result<(), String> {
     Err(format!(
         "{complete} of {groups} groups have all their replicas up to date"
     ))
+}
+
+#[test]
+fn a_region_with_surplus_replicas_or_a_misplaced_leader_has_not_settled() {
+    let status = |replicas: &[u64], leader| ClusterStatus {
+        node: 9,
+        placement: vec![GroupPlacement {
+            group: "r0-s0".to_owned(),
+            replicas: replicas.to_vec(),
+            leader: Some(leader),
+            target_replicas: replicas.to_vec(),
+            target_leader: Some(1),
+        }],
+        ..ClusterStatus::default()
+    };
+    assert!(is_settled(&status(&[1, 2, 3], 1), 3));
+    assert!(!is_settled(&status(&[1, 2, 3], 2), 3));
+    assert!(!is_settled(&status(&[1, 2, 3, 4, 5], 1), 3));
 }

@@ -124,7 +124,7 @@ pub async fn measure(
         }
         each(Stage {
             nodes: shape.nodes,
-            shards: shape.shards,
+            shards: region.shards().await?,
             sessions,
             created,
             writes: writes.per_second(),
@@ -151,7 +151,7 @@ fn nodes_of(region: &Region) -> Result<Vec<std::net::SocketAddr>, String> {
     nodes.map(crate::dev_region::Node::address).collect()
 }
 
-fn store(region: &Region) -> Result<Psp, String> {
+pub(super) fn store(region: &Region) -> Result<Psp, String> {
     let nodes = nodes_of(region)?;
     Psp::new(
         nodes,
@@ -194,7 +194,7 @@ fn load_of(keys: usize, reads: u32, loads: Loads) -> Load {
 }
 
 /// Returns the disk space of a node's state files. Hard-linked files count once.
-fn state_bytes(node: &Path) -> u64 {
+pub(super) fn state_bytes(node: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt as _;
 
     fn all(folder: &Path, found: &mut u64) {

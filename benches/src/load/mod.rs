@@ -14,6 +14,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use hdrhistogram::Histogram;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -199,6 +200,26 @@ pub async fn fill<S: Store>(store: &S, load: &Load, keys: Range<usize>) -> Resul
         done.map_err(|error| error.to_string())??;
     }
     Ok(())
+}
+
+/// Reads every key once at each of `nodes` nodes, the busy logins last. A warm-up by time alone would leave more of a
+/// larger data set unread. It must run in a `LocalSet`.
+///
+/// # Errors
+/// The first error.
+pub async fn warm_caches<S: Store>(store: &S, load: &Load, nodes: usize) -> Result<(), String> {
+    let clients_of_a_node = (load.clients / nodes.max(1)).max(1);
+    let mut clients = Vec::new();
+    for client in 0..clients_of_a_node * nodes {
+        let mut connection = store.connect(client).await?;
+        clients.push(async move {
+            for key in (client / nodes..load.keys).step_by(clients_of_a_node).rev() {
+                connection.get(key, load.consistency).await?;
+            }
+            Ok::<_, String>(())
+        });
+    }
+    try_join_all(clients).await.map(drop)
 }
 
 /// Runs a load, and measures the processes `servers` with all their descendants. It must run in a `LocalSet`.

@@ -1,6 +1,6 @@
 //! Tests of the load generator, in virtual time.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
 use bytes::Bytes;
 use tokio::task::LocalSet;
@@ -49,14 +49,8 @@ impl Connection for StallingStore {
     }
 }
 
-async fn measured(pace: Pace, reads: u32) -> (LoadResult, u64) {
-    let begin = Instant::now();
-    let store = StallingStore {
-        from: begin + Duration::from_secs(3),
-        to: begin + Duration::from_secs(4),
-        asked: Rc::default(),
-    };
-    let load = Load {
+fn load_of(pace: Pace, reads: u32) -> Load {
+    Load {
         clients: 4,
         pace,
         reads,
@@ -68,7 +62,17 @@ async fn measured(pace: Pace, reads: u32) -> (LoadResult, u64) {
         warm_up: Duration::from_secs(1),
         time: Duration::from_secs(5),
         seed: 1,
+    }
+}
+
+async fn measured(pace: Pace, reads: u32) -> (LoadResult, u64) {
+    let begin = Instant::now();
+    let store = StallingStore {
+        from: begin + Duration::from_secs(3),
+        to: begin + Duration::from_secs(4),
+        asked: Rc::default(),
     };
+    let load = load_of(pace, reads);
     let outcome = LocalSet::new().run_until(run(&store, &load, &[])).await;
     (outcome.expect("it runs"), store.asked.get())
 }
@@ -106,4 +110,43 @@ async fn failures_are_counted_and_reported() {
     assert_eq!((outcome.reads.done, outcome.reads.failed), (0, 500));
     assert_eq!(outcome.failure.as_deref(), Some("there is nothing to read"));
     assert!(outcome.longest_gap.is_zero(), "nothing was written");
+}
+
+/// Two nodes that record which keys were read at them.
+#[derive(Default)]
+struct RecordingStore {
+    node: usize,
+    keys: Rc<RefCell<[Vec<usize>; 2]>>,
+}
+
+impl Store for RecordingStore {
+    type Connection = Self;
+
+    async fn connect(&self, client: usize) -> Result<Self, String> {
+        Ok(Self {
+            node: client % 2,
+            keys: Rc::clone(&self.keys),
+        })
+    }
+}
+
+impl Connection for RecordingStore {
+    async fn put(&mut self, _key: usize, _body: Bytes) -> Result<(), String> {
+        Err("it only reads".to_owned())
+    }
+
+    async fn get(&mut self, key: usize, _fresh: Consistency) -> Result<(), String> {
+        self.keys.borrow_mut()[self.node].push(key);
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn warming_reads_every_key_once_at_each_node() {
+    let (store, load) = (RecordingStore::default(), load_of(Pace::Closed, 900));
+    warm_caches(&store, &load, 2).await.unwrap();
+    for mut keys in store.keys.take() {
+        keys.sort_unstable();
+        assert_eq!(keys, Vec::from_iter(0..load.keys));
+    }
 }

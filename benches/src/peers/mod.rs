@@ -10,6 +10,7 @@
 //! | `postgres.rs` | a primary and two standbys, one of which must have synced |
 //! | `nginx.rs` | one worker and files |
 //! | `reference.rs` | the stand-in for the PSP reference server |
+//! | `program.rs` | a `pspd` program with its settings |
 //! | `server.rs` | a server process: start, signal, wait |
 //!
 //! All systems use the loopback interface, and a folder of their own that is empty at the start. Servers are ended by
@@ -20,6 +21,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use tokio::signal::unix::{self, SignalKind};
+use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep};
 
 use crate::store::Store;
@@ -28,11 +31,13 @@ pub mod etcd;
 pub mod nats;
 pub mod nginx;
 pub mod postgres;
+mod program;
 pub mod psp;
 pub mod redis;
 pub mod reference;
 mod server;
 
+pub use program::Program;
 pub use server::{Server, signal};
 
 /// Maximum time until a system is ready.
@@ -50,7 +55,7 @@ pub struct BenchPaths {
     /// The folder with the programs of `benches/peers/install`.
     pub bin: PathBuf,
     /// The `pspd` program.
-    pub pspd: PathBuf,
+    pub pspd: Program,
     /// The script of the stand-in for the PSP reference server.
     pub reference: PathBuf,
     /// The first port. Up to 999 after it are used.
@@ -62,14 +67,12 @@ impl BenchPaths {
     ///
     /// # Errors
     /// When a path cannot be made absolute.
-    pub fn for_product(pspd: &Path, folder: &Path, port: u16) -> Result<Self, String> {
-        let whole = |path: &Path| {
-            std::path::absolute(path).map_err(|error| format!("{}: {error}", path.display()))
-        };
-        let folder = whole(folder)?;
+    pub fn for_product(pspd: &Program, folder: &Path, port: u16) -> Result<Self, String> {
+        let folder = std::path::absolute(folder)
+            .map_err(|error| format!("{}: {error}", folder.display()))?;
         Ok(Self {
             bin: folder.join("bin"),
-            pspd: whole(pspd)?,
+            pspd: pspd.clone(),
             reference: PathBuf::new(),
             port,
             folder,
@@ -130,6 +133,46 @@ pub trait Peer: Sized {
 
     /// Shuts the system down.
     fn stop(self) -> impl Future<Output = ()>;
+}
+
+/// Runs a benchmark on this thread, in a `LocalSet`.
+///
+/// # Errors
+/// The benchmark's error, or that SIGINT or SIGTERM stopped it.
+pub fn run_until_signal<T>(
+    benchmark: impl Future<Output = Result<T, String>>,
+) -> Result<T, String> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| error.to_string())?;
+    LocalSet::new().block_on(&runtime, async {
+        let interrupted = async {
+            let listen = |kind| unix::signal(kind).map_err(|error| error.to_string());
+            let mut int = listen(SignalKind::interrupt())?;
+            let mut term = listen(SignalKind::terminate())?;
+            tokio::select! {
+                _ = int.recv() => {}
+                _ = term.recv() => {}
+            }
+            Ok::<_, String>(())
+        };
+        // A signal drops the benchmark, and with it the running system, which ends its processes.
+        tokio::select! {
+            done = benchmark => done,
+            stopped = interrupted => stopped.and_then(|()| Err("stopped by a signal".to_owned())),
+        }
+    })
+}
+
+/// Removes the data of a system, and syncs the disk. Otherwise the remaining writes would slow the next system down.
+pub(crate) async fn clean(folder: PathBuf) -> Result<(), String> {
+    let removed = tokio::task::spawn_blocking(move || {
+        let removed = std::fs::remove_dir_all(&folder);
+        rustix::fs::sync();
+        removed.map_err(|error| format!("{}: {error}", folder.display()))
+    });
+    removed.await.map_err(|error| error.to_string())?
 }
 
 fn local(port: u16) -> SocketAddr {

@@ -1,6 +1,5 @@
 //! Starts PSP Edge: `pspd dev` with three nodes. Its clients are spread over all nodes, or follow the leaders.
 
-use std::process::Command;
 use std::time::Duration;
 
 use model::status::ClusterStatus;
@@ -32,12 +31,7 @@ impl Psp {
     async fn start_in(paths: &BenchPaths, folder: &str) -> Result<Self, String> {
         let folder = paths.create_empty_folder(folder)?;
         let data = folder.join("dev");
-        let port = paths.port(0)?;
-        let mut command = Command::new(&paths.pspd);
-        command
-            .args(["dev", "--nodes", &NODES.to_string()])
-            .args(["--port", &port.to_string(), "--data"])
-            .arg(&data);
+        let mut command = paths.pspd.dev(NODES, paths.port(0)?, &data);
         let mut servers = [Server::start(&mut command, &folder.join("log"))?];
         let region = ready(
             "a region with evenly distributed shard leaders",

@@ -1,8 +1,9 @@
 //! A region grows past its first size without an operator: three nodes with three shards become seven, because clients
 //! send all that they can carry. Each node has a quota of the processor, so one machine stands for several small ones.
 //!
-//! It prints the requests a second before and after. The first figure is that of a second cluster, which cannot grow. No
-//! request may fail. `PERCENT` is the quota; seven times that must leave the machine room for the clients.
+//! The grown region is compared with a second cluster, which cannot grow. Both are measured in the same seconds, so a busy
+//! or slow machine costs both the same. No request may fail. `PERCENT` is the quota; ten times that must leave the
+//! machine room for the clients.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use chaos_tests::history::Action;
 use chaos_tests::run::start;
 use chaos_tests::target::Target;
 use chaos_tests::workload::{Client, ClientRequest, Document};
+use kit::resources::processor_time;
 use kit::{Cluster, variable};
 use model::status::ClusterStatus;
 use parking_lot::Mutex;
@@ -25,11 +27,18 @@ use tokio_util::sync::CancellationToken;
 use crate::{PSPD, dev, start_balanced};
 
 const NODES: usize = 7;
-/// Each client has one request under way.
-const CLIENTS: usize = 32;
+/// Seven nodes have 7/3 of the CPU time, and a request may cost 1.3 times as much in the larger region. The busiest
+/// nodes set the pace: they lead 2 of 12 shards, which is 7/6 of an even share. That leaves 1.54.
+const MIN_GAIN: f64 = 1.5;
+/// The part of their quotas that three nodes must use. With less, the machine or the clients were the limit.
+const MIN_QUOTA_USE: f64 = 0.8;
+/// Each client has one request under way. With a fixed total, the test would measure latency instead of capacity.
+const CLIENTS_OF_A_NODE: usize = 16;
+/// In users' work, as the benchmarks model it, one in so many requests changes a login.
+const REQUESTS_FOR_A_WRITE: u64 = 25;
 const SESSIONS_OF_A_CLIENT: u64 = 4;
 const WARM_UP: Duration = Duration::from_secs(5);
-const MEASURED: Duration = Duration::from_secs(15);
+const MEASURED: Duration = Duration::from_secs(30);
 /// Time limit for the region to grow.
 const GROWTH_LIMIT: Duration = Duration::from_mins(8);
 
@@ -43,7 +52,14 @@ while [ "$(grep -c '"pid"' "$PSP_DATA/dev.json")" -lt "$PSP_SCALE_WANTED" ]; do
 done
 "#;
 
-/// Clients that write and read in turn through all nodes, and the quotas of these nodes.
+#[derive(Debug)]
+struct Measured {
+    per_second: f64,
+    /// The part of their quotas that the nodes used.
+    quota_use: f64,
+}
+
+/// Clients that write and read through all nodes, and the quotas of these nodes.
 struct Load<'a> {
     cluster: &'a Cluster,
     percent: u32,
@@ -75,14 +91,10 @@ impl<'a> Load<'a> {
             stop: CancellationToken::new(),
         };
         load.follow_nodes();
-        for number in 0..CLIENTS {
-            load.clients
-                .spawn(work(Arc::clone(&load.client), number, load.stop.clone()));
-        }
         load
     }
 
-    /// Gives new nodes their quota and their share of the requests.
+    /// Gives new nodes their quota, and adds clients for them.
     fn follow_nodes(&mut self) {
         let target = Target::of(self.cluster);
         for node in &target.nodes {
@@ -91,6 +103,14 @@ impl<'a> Load<'a> {
             self.quotas.entry(node.pid).or_insert_with(limit);
         }
         self.client.lock().gateways = target.gateways();
+        for number in self.clients.len()..CLIENTS_OF_A_NODE * target.nodes.len() {
+            self.clients
+                .spawn(work(Arc::clone(&self.client), number, self.stop.clone()));
+        }
+    }
+
+    fn processor_time(&self) -> Duration {
+        self.quotas.keys().copied().map(processor_time).sum()
     }
 
     /// Waits until each of [`NODES`] nodes leads a shard, and nothing splits or moves. Returns the number of shards.
@@ -122,17 +142,21 @@ impl<'a> Load<'a> {
     }
 
     /// Waits while the requests of a second are measured, and ends the load. None of all its requests may have failed.
-    async fn until_measured(self) -> u64 {
+    async fn until_measured(self) -> Measured {
         let history = Arc::clone(&self.client.lock().history);
         tokio::time::sleep(WARM_UP).await;
-        let before = history.len();
+        let (before, used_before) = (history.len(), self.processor_time());
         tokio::time::sleep(MEASURED).await;
-        let requests = (history.len() - before) as u64;
+        let cores = self.quotas.len() as f64 * f64::from(self.percent) / 100.0;
+        let measured = Measured {
+            per_second: (history.len() - before) as f64 / MEASURED.as_secs_f64(),
+            quota_use: (self.processor_time() - used_before).div_duration_f64(MEASURED) / cores,
+        };
         self.stop.cancel();
         self.clients.join_all().await;
         let outcomes = count_outcomes(&history.operations());
         assert_eq!((outcomes.fail, outcomes.unknown), (0, 0), "{outcomes:?}");
-        requests / MEASURED.as_secs()
+        measured
     }
 }
 
@@ -158,7 +182,7 @@ async fn work(shared: Arc<Mutex<Client>>, client: usize, stop: CancellationToken
     for number in (0..).take_while(|_| !stop.is_cancelled()) {
         let (action, session) = if number < SESSIONS_OF_A_CLIENT {
             (Action::Create, String::new())
-        } else if number % 2 == 0 {
+        } else if (number + client as u64).is_multiple_of(REQUESTS_FOR_A_WRITE) {
             sessions.rotate_left(1);
             (Action::Put, sessions[0].clone())
         } else {
@@ -186,12 +210,11 @@ async fn work(shared: Arc<Mutex<Client>>, client: usize, stop: CancellationToken
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root for control groups, and the machine alone for minutes: make figures runs it"]
-async fn three_nodes_with_three_shards_become_seven_by_the_autoscaler_and_carry_more() {
-    let percent: u32 = variable("PERCENT").unwrap_or(18);
+async fn three_nodes_with_three_shards_become_seven_by_the_autoscaler_and_carry_half_as_much_again()
+{
+    let percent: u32 = variable("PERCENT").unwrap_or(13);
     let region = || dev().with_setting("cluster.shards=3");
     let mut fixed = start_balanced(region().with_setting("cluster.auto_split=false")).await;
-    let before = Load::start(&fixed, percent).until_measured().await;
-    fixed.stop().await;
 
     let (folder, cluster) = (tempfile::tempdir().expect("a folder"), region());
     let program = folder.path().join("scale");
@@ -213,10 +236,22 @@ async fn three_nodes_with_three_shards_become_seven_by_the_autoscaler_and_carry_
     let mut cluster = start(settings.fold(cluster, Cluster::with_setting)).await;
     let mut load = Load::start(&cluster, percent);
     let shards = load.until_grown().await;
-    let after = load.until_measured().await;
-    println!(
-        "each node with {percent} % of a processor: {before} requests a second on 3 nodes and 3 shards, {after} on {NODES} nodes and {shards} shards"
+    let (before, after) = tokio::join!(
+        Load::start(&fixed, percent).until_measured(),
+        load.until_measured()
     );
-    assert!(after > before, "{NODES} nodes carry no more than three");
+    let gain = after.per_second / before.per_second;
+    println!(
+        "each node with {percent} % of a processor: {before:.2?} on 3 nodes and 3 shards, {after:.2?} on {NODES} nodes and {shards} shards, {gain:.2} times as much"
+    );
+    assert!(
+        before.quota_use >= MIN_QUOTA_USE,
+        "the quotas were not the limit: stop other programs, or lower PERCENT"
+    );
+    assert!(
+        gain >= MIN_GAIN,
+        "{NODES} nodes must carry {MIN_GAIN} times as much as three"
+    );
+    fixed.stop().await;
     cluster.stop().await;
 }
