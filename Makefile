@@ -147,6 +147,7 @@ figures: ## Measure the promises at full length, alone on the machine (one to tw
 	KILLS=20 SESSIONS=100000 cargo test -p chaos-tests --test chaos -- --nocapture --include-ignored all_killed::
 	cargo test -p chaos-tests --test chaos -- --nocapture --include-ignored wiped_disk::
 	cargo test -p node --test node -- --nocapture --ignored bill::
+	cargo test -p node --test node -- --nocapture --ignored many_tenants::
 	cargo test -p chaos-tests --test chaos -- --nocapture idle_connections::
 	cargo test -p chaos-tests --test chaos -- --nocapture --ignored a_sick_follower
 	cargo test -p model --lib -- --nocapture --ignored rebalance::plan::
@@ -155,6 +156,7 @@ figures: ## Measure the promises at full length, alone on the machine (one to tw
 	cargo test -p chaos-tests --test chaos -- --nocapture --ignored scenarios_local::autoscaler::
 	cargo test -p node --test node -- --nocapture --ignored --test-threads=1 neighbors::
 	cargo test -p node --test node -- --nocapture --ignored --test-threads=1 far::
+	cargo test -p node --test node -- --nocapture --ignored region_loss::many_logins::
 	@# These miss their aims at times: each is measured also when another fails.
 	failed=0; \
 	cargo test -p chaos-tests --test chaos -- --nocapture --include-ignored --test-threads=1 large_body:: || failed=1; \
@@ -173,10 +175,10 @@ bench: ## Measure ours over clients and over size: a table, and pictures in .run
 	@.ci/build release --bin pspd --bin bench-ours
 	target/release/bench-ours
 
-bench-growth: ## Measure what sessions and shards cost as they become more: up to a million; tables and pictures in .run/growth, alone on the machine
+bench-growth: ## Measure what more sessions, shards and nodes cost; tables and pictures in .run/growth, alone on the machine (ONLY=scale-out)
 	@.ci/setup build
 	@.ci/build release --bin pspd --bin bench-growth
-	target/release/bench-growth
+	target/release/bench-growth $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(ONLY),--only $(ONLY))
 
 bench-peers: ## Measure ours beside etcd, NATS, Redis, Valkey, PostgreSQL and nginx, in turns, alone on the machine (QUICK=1 is no figure)
 	@.ci/setup build
@@ -184,7 +186,7 @@ bench-peers: ## Measure ours beside etcd, NATS, Redis, Valkey, PostgreSQL and ng
 	@.ci/build release --bin bench-peers $(if $(QUICK),--bin pspd)
 	@$(if $(QUICK),,deploy/build)
 	target/release/bench-peers $(if $(QUICK),--quick,--pspd target/guided/pspd) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(ONLY),--only $(ONLY))
-	$(if $(QUICK)$(ONLY),,target/release/bench-peers --pspd target/guided/pspd --folder .run/peers/alone --only psp-leaders --cases users --cases users-open --logins 100000)
+	$(if $(QUICK)$(ONLY),,target/release/bench-peers --pspd target/guided/pspd --folder .run/peers/alone --only psp --cases users --cases users-open --logins 100000)
 
 docs: ## Build the documentation of the code
 	@.ci/setup build

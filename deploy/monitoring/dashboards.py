@@ -193,7 +193,11 @@ USE: list[list[Panel]] = [
         Panel(
             "Cache of documents",
             "ops",
-            {"hits": rate("psp_service_cache_hits_total"), "misses": rate("psp_service_cache_misses_total")},
+            {
+                "cached responses": rate("psp_http_cache_hits_total"),
+                "hits": rate("psp_service_cache_hits_total"),
+                "misses": rate("psp_service_cache_misses_total"),
+            },
         ),
         Panel(
             "Usage sink",

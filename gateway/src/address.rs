@@ -11,7 +11,7 @@ use crate::error::{ApiError, Code};
 use crate::query::{PlusSign, decode};
 
 /// A session, as a client names it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Address {
     /// Its id.
     Id(SessionId),

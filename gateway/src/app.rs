@@ -30,12 +30,12 @@ use crate::config::{LimitsConfig, Secrets};
 use crate::discovery::Discovery;
 use crate::error::{ApiError, Code};
 use crate::export::Signer;
-use crate::form_cache::FormCache;
 use crate::identity_provider::IdentityProvider;
 use crate::limits::{Admission, ConnectionLimit};
 use crate::log_limit::LogLimit;
 use crate::metrics::Metrics;
 use crate::operator_keys::OperatorKeys;
+use crate::response_cache::ResponseCache;
 use crate::sealed::Sealer;
 use crate::secret_ring::SecretRing;
 use crate::streams::Streams;
@@ -64,7 +64,7 @@ pub(crate) struct App {
     pub(crate) call_limits: CallLimits,
     pub(crate) address_rates: RateLimiter<IpAddr>,
     pub(crate) streams: Streams,
-    pub(crate) forms: FormCache,
+    pub(crate) responses: ResponseCache,
     pub(crate) spending: SpendingCaps,
     pub(crate) denials: Denials,
     /// Limits how many refused requests are logged.
@@ -114,7 +114,7 @@ impl App {
             address_rates: RateLimiter::default(),
             streams: Streams::default(),
             spending: SpendingCaps::default(),
-            forms: FormCache::default(),
+            responses: ResponseCache::new(),
             denials: Denials::default(),
             refusals: LogLimit::default(),
             tenancy,

@@ -38,7 +38,6 @@ pub mod error;
 pub mod etag;
 mod export;
 mod export_request;
-mod form_cache;
 mod guard;
 mod head_timer;
 mod headers;
@@ -58,6 +57,7 @@ pub mod query;
 mod refused_events;
 mod request_span;
 mod respond;
+mod response_cache;
 pub mod routes;
 mod sealed;
 mod secret_ring;
@@ -213,6 +213,7 @@ impl Gateway {
             let mut reports = tokio::task::JoinSet::new();
             reports.spawn(report_calls(Arc::clone(&app)));
             reports.spawn(report_denials(Arc::clone(&app)));
+            listeners.spawn(sweep_responses(Arc::clone(&app)));
             listeners.spawn(end_streams(Arc::clone(&app), true));
             // A task of its own: lookups in a silent region must not delay those on this node.
             listeners.spawn(end_streams(Arc::clone(&app), false));
@@ -238,6 +239,11 @@ impl Gateway {
     /// Sets the check of new webhook endpoints' addresses, once. Before, their registration answers 503.
     pub fn set_address_check(&self, check: Arc<dyn webhooks::AddressCheck>) {
         self.app.address_check.get_or_init(|| check);
+    }
+
+    /// Sets the memory for the responses to loads.
+    pub fn set_response_cache_bytes(&self, bytes: usize) {
+        self.app.responses.set_limit(bytes);
     }
 
     /// Sets the addresses that clients may discover, once.
@@ -344,6 +350,12 @@ async fn report_calls(app: Arc<App>) {
 async fn report_denials(app: Arc<App>) {
     while wait_interval(&app, DENIAL_REPORT_INTERVAL).await {
         app.denials.report(&*app.tenancy).await;
+    }
+}
+
+async fn sweep_responses(app: Arc<App>) {
+    while wait_interval(&app, response_cache::SWEEP_INTERVAL).await {
+        app.responses.sweep().await;
     }
 }
 

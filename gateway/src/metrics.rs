@@ -85,6 +85,21 @@ impl Metrics {
             Unit::Bytes,
             "Bytes of request and response bodies in memory."
         );
+        describe_counter!(
+            "psp_http_cache_hits_total",
+            Unit::Count,
+            "Loads whose body came from the cache of responses."
+        );
+        describe_counter!(
+            "psp_http_cache_misses_total",
+            Unit::Count,
+            "Loads whose body had to be converted and compressed."
+        );
+        describe_gauge!(
+            "psp_http_cache_bytes",
+            Unit::Bytes,
+            "Cached responses in memory."
+        );
         describe_gauge!(
             "psp_meta_staleness_seconds",
             Unit::Seconds,

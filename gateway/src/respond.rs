@@ -69,7 +69,16 @@ impl Answer {
     }
 
     /// Compresses the answer as the client accepts it, and builds the response.
-    pub(crate) async fn send(self, call: &Call) -> Result<Response, ApiError> {
+    pub(crate) fn send(self, call: &Call) -> impl Future<Output = Result<Response, ApiError>> {
+        self.send_from(call, Coding::Identity)
+    }
+
+    /// Like [`Self::send`], for parts that have this coding already.
+    pub(crate) async fn send_from(
+        self,
+        call: &Call,
+        mut coding: Coding,
+    ) -> Result<Response, ApiError> {
         let Self {
             status,
             mut headers,
@@ -90,12 +99,10 @@ impl Answer {
             held.await
                 .map_err(|_elapsed| ApiError::from(Code::OutcomeUnknown))?;
         }
-        let coding = if length < MIN_BYTES {
-            Coding::Identity
-        } else {
-            call.coding()
-        };
-        if coding != Coding::Identity {
+        if coding == Coding::Identity
+            && let Some(wanted) = compression(call, length)
+        {
+            coding = wanted;
             parts = vec![encode(parts, coding, length).await?];
         }
         if let Some(name) = coding.name() {
@@ -137,6 +144,24 @@ pub(crate) fn append_warning(headers: &mut HeaderMap, warning: &str) {
         let value = HeaderValue::from_str(warning).expect("a warning is printable ASCII");
         headers.append(name, value);
     }
+}
+
+/// How a body of this length is compressed for the client, if at all.
+fn compression(call: &Call, length: usize) -> Option<Coding> {
+    let coding = (length >= MIN_BYTES).then(|| call.coding());
+    coding.filter(|coding| *coding != Coding::Identity)
+}
+
+/// The body of a read as the client accepts it, and its coding.
+pub(crate) async fn compress(call: &Call, body: Bytes) -> Result<(Bytes, Coding), ApiError> {
+    let length = body.len();
+    let Some(coding) = compression(call, length) else {
+        return Ok((body, Coding::Identity));
+    };
+    let mut hold = Reservation::default();
+    let share = call.app.admission.for_tenant(call.caller.tenant);
+    share.grow(&mut hold, length)?;
+    Ok((encode(vec![body], coding, length).await?, coding))
 }
 
 async fn encode(parts: Vec<Bytes>, coding: Coding, length: usize) -> Result<Bytes, ApiError> {

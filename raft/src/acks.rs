@@ -9,6 +9,7 @@
 //! on these times only.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use model::id::NodeId;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -19,6 +20,9 @@ use tokio::time::Instant;
 use crate::handle::Raft;
 use crate::types::LeaderId;
 
+/// How long a resting learner needs no heartbeat after an answered append.
+const REST: Duration = Duration::from_millis(500);
+
 #[derive(Debug, Default)]
 struct Acked {
     /// The leadership in which the appends were sent. Answers to an earlier leadership of this node promise nothing to
@@ -26,6 +30,8 @@ struct Acked {
     leader: Option<LeaderId>,
     /// For each replica, the send time of the newest answered append.
     sent: Vec<(u64, Instant)>,
+    /// See [`AckTimes::let_rest`].
+    resting: Vec<u64>,
 }
 
 /// A quorum has confirmed that a node leads a group.
@@ -62,6 +68,20 @@ impl AckTimes {
             }
         }
         self.changed.notify_waiters();
+    }
+
+    /// Names the learners that need few heartbeats. A learner neither campaigns nor counts for a lease.
+    pub(crate) fn let_rest(&self, learners: Vec<u64>) {
+        self.acked.lock().resting = learners;
+    }
+
+    /// Whether `replica` is such a learner, and has accepted `leader` lately.
+    pub(crate) fn is_resting(&self, leader: LeaderId, replica: u64) -> bool {
+        let acked = self.acked.lock();
+        let mut sent = acked.sent.iter();
+        acked.leader == Some(leader)
+            && acked.resting.contains(&replica)
+            && sent.any(|(known, at)| *known == replica && at.elapsed() < REST)
     }
 
     /// The latest time such that, in each of `configs`, a quorum has answered appends of `leader` that were sent then
@@ -122,8 +142,6 @@ impl AckTimes {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     const LEADER: LeaderId = LeaderId {
@@ -157,6 +175,19 @@ mod tests {
         let joint = [voters(&[1, 2, 3]), voters(&[1, 3, 6])];
         assert_eq!(acks.quorum(LEADER, &joint), Some(at(10)));
         assert_eq!(acks.quorum(LEADER, &[voters(&[1])]), Some(Instant::now()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_learner_that_has_just_accepted_this_leader_rests() {
+        let acks = AckTimes::default();
+        acks.let_rest(vec![4, 5]);
+        acks.record(LEADER, 2, Instant::now());
+        acks.record(LEADER, 4, Instant::now());
+        let resting = |leader| [2, 4, 5].map(|replica| acks.is_resting(leader, replica));
+        assert_eq!(resting(LEADER), [false, true, false]);
+        assert_eq!(resting(LeaderId { term: 5, ..LEADER }), [false; 3]);
+        tokio::time::advance(REST).await;
+        assert_eq!(resting(LEADER), [false; 3]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -135,7 +135,9 @@ impl ShardGroup for ShardReplica {
                     change,
                     KeyCommand::Revoke { .. } | KeyCommand::RemoveAll { .. }
                 ),
-                RecordStep::Move(.., MoveAction::Import(..)) | RecordStep::AddKey(..) => false,
+                RecordStep::Move(.., MoveAction::Import(..))
+                | RecordStep::AddKey(..)
+                | RecordStep::ReportCalls(_) => false,
                 _ => true,
             },
             Command::Billing(step) => !matches!(step, BillingStep::RestoreLedger(..)),

@@ -17,6 +17,9 @@
 //! it ([`Progress::mark_visible`]).
 //!
 //! **Lease.** For each answered append, [`AckTimes`] records when it was sent. The leader's lease counts from there.
+//!
+//! **Resting learners.** openraft has one heartbeat rate for all members. A heartbeat for a resting learner is not sent,
+//! and openraft is told that it has succeeded. That advances no log index, and is not recorded for the lease.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -254,6 +257,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<'_, S> {
                 }
                 request = next_of(&mut self.input), if room => match request {
                     None => self.input = None,
+                    Some(request) if self.is_needless(&request) => return Some(Ok(Ok(request.prev_log_id))),
                     Some(request) if self.may_wait(&request) => {
                         let until = self.held.take().map(|(_, until)| until);
                         self.held = Some((request, until.unwrap_or_else(|| Instant::now() + COMMIT_DELAY)));
@@ -275,6 +279,12 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<'_, S> {
                 }
             }
         }
+    }
+
+    /// Whether an append is a heartbeat for a resting learner.
+    fn is_needless(&self, request: &AppendRequest) -> bool {
+        let (link, leader) = (self.link, request.vote.leader_id);
+        link.lane == Lane::Control && link.acks.is_resting(leader, link.peer.node().0)
     }
 
     /// Whether an append may be held back, because it only carries the commit index.

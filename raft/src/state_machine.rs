@@ -28,7 +28,7 @@ use model::id::GroupId;
 use model::meta::MetaState;
 use model::shard::ShardHead;
 use model::shard::split::{Child, SplitState};
-use model::state::{Key, StateError, StateRead};
+use model::state::{Extent, Key, StateError, StateRead};
 use openraft::OptionalSend;
 use openraft::storage::{ApplyResponder, RaftStateMachine};
 use storage::error::TabletError;
@@ -298,8 +298,13 @@ impl StateRead for SharedView {
         self.0.get(key)
     }
 
-    fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
-        self.0.scan(from, limit)
+    fn scan_within(
+        &self,
+        extent: Extent,
+        from: &Key,
+        limit: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError> {
+        self.0.scan_within(extent, from, limit)
     }
 }
 

@@ -117,7 +117,8 @@ impl ClusterFiles {
         let address = self.addresses[node];
         let secret = |name: &str| self.secret(name).display().to_string();
         let mut text = format!(
-            "data = \"{}\"\nworker_threads = 1\n\n[listen]\nhttp = \"{address}:{HTTP}\"\nadmin = \"{address}:{ADMIN}\"\n\
+            "data = \"{}\"\nworker_threads = 1\n\n[storage]\nmemory = \"128MiB\"\n\n\
+             [listen]\nhttp = \"{address}:{HTTP}\"\nadmin = \"{address}:{ADMIN}\"\n\
              peer = \"{address}:{PEER}\"\n\n[secrets]\nidentity = \"{}\"\nmaster_key = \"{}\"\ncluster_secret = \"{}\"\n\
              api_key = \"{}\"\n\n[cluster]\nname = \"{NAME}\"\nshards = {SHARDS}\n",
             self.data(node).display(),

@@ -43,7 +43,7 @@ pub struct Load {
     pub cpu: u32,
     /// Its share of the memory.
     pub memory: u32,
-    /// The part of `memory` that is within `storage.memory`.
+    /// The part of `memory` that caches may fill.
     pub memory_fixed: u32,
     /// The used share of its disk.
     pub disk: u32,

@@ -26,10 +26,6 @@ pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_MINUTES: usize = 60;
 /// Most keys that are counted separately in a minute. Calls with further keys are counted together.
 const MAX_KEYS: usize = 64;
-/// Most tenants whose calls are counted at a time. Calls of further tenants are not counted.
-const MAX_TENANTS: usize = 10_000;
-/// Most reports that are sent at a time.
-const MAX_CONCURRENT_REPORTS: usize = 16;
 
 /// The calls of a tenant in one minute.
 #[derive(Default)]
@@ -37,15 +33,13 @@ struct Minute {
     counted: CallCounts,
     /// Whether the counts have changed since the last report.
     is_new: bool,
-    /// Whether a report of this minute is being sent.
-    is_sent: bool,
 }
 
 /// The counts of this process that may still have to be reported.
 pub(crate) struct UnreportedCalls {
     /// The random number of this process. The ledger adds up the counts of different reporters.
     reporter: u64,
-    /// By tenant and minute, see [`minute_of`].
+    /// By tenant and minute, see [`minute_of`]. Only valid keys add tenants, so the cluster's tenants bound it.
     tenants: Mutex<HashMap<TenantId, BTreeMap<u32, Minute>>>,
 }
 
@@ -67,9 +61,6 @@ impl UnreportedCalls {
     /// Counts a call that has ended. `good` is false if it failed by the cluster's fault.
     pub(crate) fn record(&self, caller: &Identity, method: &Method, good: bool, now: UnixMillis) {
         let mut tenants = self.tenants.lock();
-        if tenants.len() >= MAX_TENANTS && !tenants.contains_key(&caller.tenant) {
-            return;
-        }
         let minutes = tenants.entry(caller.tenant).or_default();
         let minute = minutes.entry(minute_of(now)).or_default();
         minute.is_new = true;
@@ -89,19 +80,12 @@ impl UnreportedCalls {
         }
     }
 
-    /// Reports the counts that have changed. Two reports must not run at the same time: the result of one would be
-    /// taken for the result of the other.
+    /// Reports the counts that have changed. Two reports must not run at the same time: one could drop a minute
+    /// that the other fails to report.
     pub(crate) async fn report(&self, tenancy: &dyn Tenancy, now: UnixMillis) {
-        use futures::stream::{self, StreamExt};
         let reports = self.changed_counts(minute_of(now));
-        let sent = stream::iter(reports.into_iter().map(|report| async move {
-            let (tenant, minute) = (report.tenant, report.minute);
-            let taken = tenancy.report(report).await;
-            (tenant, minute, taken.is_ok())
-        }));
-        let mut sent = sent.buffer_unordered(MAX_CONCURRENT_REPORTS);
-        while let Some((tenant, minute, taken)) = sent.next().await {
-            self.report_ended(tenant, minute, taken);
+        if !reports.is_empty() {
+            self.report_again(&tenancy.report(reports).await);
         }
     }
 
@@ -111,13 +95,12 @@ impl UnreportedCalls {
         let mut tenants = self.tenants.lock();
         let mut reports = Vec::new();
         tenants.retain(|_, minutes| {
-            minutes
-                .retain(|minute, it| it.is_new || it.is_sent || minute.saturating_add(1) >= this);
+            minutes.retain(|minute, it| it.is_new || minute.saturating_add(1) >= this);
             !minutes.is_empty()
         });
         for (tenant, minutes) in tenants.iter_mut() {
             for (minute, counted) in minutes.iter_mut().filter(|(_, it)| it.is_new) {
-                (counted.is_new, counted.is_sent) = (false, true);
+                counted.is_new = false;
                 reports.push(Report {
                     tenant: *tenant,
                     reporter: self.reporter,
@@ -129,13 +112,14 @@ impl UnreportedCalls {
         reports
     }
 
-    /// Notes the result of a report. The minute may have been dropped meanwhile.
-    fn report_ended(&self, tenant: TenantId, minute: u32, taken: bool) {
+    /// Notes the reports that have failed. Their minutes may have been dropped meanwhile.
+    fn report_again(&self, failed: &[Report]) {
         let mut tenants = self.tenants.lock();
-        let minutes = tenants.get_mut(&tenant);
-        if let Some(counted) = minutes.and_then(|minutes| minutes.get_mut(&minute)) {
-            counted.is_new |= !taken;
-            counted.is_sent = false;
+        for report in failed {
+            let minutes = tenants.get_mut(&report.tenant);
+            if let Some(counted) = minutes.and_then(|minutes| minutes.get_mut(&report.minute)) {
+                counted.is_new = true;
+            }
         }
     }
 }
@@ -157,6 +141,31 @@ mod tests {
         fn now(&self) -> UnixMillis {
             UnixMillis(1_800_000_000_000)
         }
+    }
+
+    #[test]
+    fn the_calls_of_any_number_of_tenants_are_kept_until_they_are_reported() {
+        let (calls, now) = (UnreportedCalls::default(), FixedClock.now());
+        for tenant in (0..50_000).map(TenantId) {
+            let access = Arc::new(Access::unlimited(tenant, KeyId([1; 8]), Role::Owner));
+            let credential = crate::auth::Credential::Configured;
+            calls.record(
+                &Identity {
+                    tenant,
+                    credential,
+                    access,
+                },
+                &Method::GET,
+                true,
+                now,
+            );
+        }
+        let later = minute_of(now) + 5;
+        let reports = calls.changed_counts(later);
+        assert_eq!(reports.len(), 50_000);
+        calls.report_again(&reports[..1]);
+        assert_eq!(calls.changed_counts(later), reports[..1]);
+        assert_eq!(calls.changed_counts(later), []);
     }
 
     #[tokio::test]

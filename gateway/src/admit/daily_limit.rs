@@ -146,7 +146,8 @@ impl DailyLimits {
 
     fn try_take(&self, tenant: TenantId, today: Day, limit: u32, reset: Duration) -> TakeResult {
         let mut all = self.0.lock();
-        if all.len() >= MAX_TENANTS && !all.contains_key(&tenant) {
+        // Only a full map is searched, so many active tenants do not each pay for a pass over all others.
+        if all.len() >= MAX_TENANTS.max(all.capacity()) && !all.contains_key(&tenant) {
             all.retain(|_, held| held.day == today || held.asking);
         }
         let held = all.entry(tenant).or_default();

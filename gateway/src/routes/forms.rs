@@ -3,8 +3,8 @@
 //! The body of a PSP client is passed on without being parsed. Large conversions run on a blocking thread.
 
 use bytes::Bytes;
-use document::FieldsId;
-use document::forms::{self, Address, Exported, Form, Imported, Output};
+use document::Sections;
+use document::forms::{self, Address, CookiesEnd, Exported, Form, Imported, Output};
 use document::playwright::Encoding;
 use http::StatusCode;
 use http::header::{self, HeaderMap, HeaderValue};
@@ -15,8 +15,9 @@ use crate::answers;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::etag::Format;
-use crate::negotiate::INLINE_BYTES;
+use crate::negotiate::{Coding, INLINE_BYTES};
 use crate::respond::{Answer, append_warning, run_blocking};
+use crate::response_cache::{MAX_AGE, Rendered};
 
 /// Bodies up to this size are searched, and usual states converted, on the runtime's thread. That takes less time than
 /// another conversion of [`INLINE_BYTES`].
@@ -29,6 +30,7 @@ const URL_EXPECTED: &str =
     "`url` must be the address that the cookies are for, as in url=https://example.com/";
 
 /// The form in which a client reads a session.
+#[derive(Clone)]
 pub(super) enum View {
     /// A form whose bytes depend only on the version.
     Tagged(Format),
@@ -122,9 +124,19 @@ impl View {
         self,
         call: &Call,
         stored: StoredSession,
-        mut headers: HeaderMap,
+        headers: HeaderMap,
     ) -> Result<Answer, ApiError> {
-        let tag = self.format().map(|format| (stored.version, format));
+        let rendered = self.render(call, stored).await?;
+        Ok(self.answer_with(call, &rendered, headers))
+    }
+
+    /// The answer with a session that is in this form already.
+    pub(super) fn answer_with(
+        &self,
+        call: &Call,
+        rendered: &Rendered,
+        mut headers: HeaderMap,
+    ) -> Answer {
         self.warn_of_unused_parameters(call, &mut headers);
         if matches!(
             self,
@@ -135,26 +147,40 @@ impl View {
                 HeaderValue::from_static("text/plain; charset=utf-8"),
             );
         }
-        let (size, now) = (stored.sections.len(), call.app.clock.now());
-        let is_expired = if size > SNIFF_INLINE_BYTES {
-            let sections = stored.sections.clone();
-            run_blocking(move || forms::has_only_expired_cookies(&sections, now)).await?
-        } else {
-            forms::has_only_expired_cookies(&stored.sections, now)
-        };
-        if is_expired {
+        if rendered.cookies_end.is_over(call.app.clock.now()) {
             let text = "all cookies have expired, so a browser sends none; log in again and save the new login";
             append_warning(&mut headers, text);
         }
-        let has = forms::Storage::of(&stored.sections);
-        let is_for_tool = matches!(self.format(), None | Some(Format::Tool(_)));
-        if is_for_tool && !(has.has_cookies || has.has_origins || has.has_databases) {
-            let text = "the session has no cookies and no storage, so it logs no browser in; save it after the login";
-            append_warning(&mut headers, text);
+        for warning in &rendered.warnings {
+            append_warning(&mut headers, warning);
         }
+        Answer {
+            headers,
+            tag: self.format().map(|format| (rendered.version, format)),
+            ..Answer::json(StatusCode::OK, vec![rendered.body.clone()])
+        }
+    }
+
+    /// Converts a session to this form.
+    pub(super) async fn render(
+        &self,
+        call: &Call,
+        stored: StoredSession,
+    ) -> Result<Rendered, ApiError> {
+        let (session, version) = (stored.session, stored.version);
+        let name = stored.sections.summary().unique_name.clone();
+        let (size, now) = (stored.sections.len(), call.app.clock.now());
+        let horizon = now.plus(MAX_AGE);
+        let cookies_end = if size > SNIFF_INLINE_BYTES {
+            let sections = stored.sections.clone();
+            run_blocking(move || CookiesEnd::before(&sections, horizon)).await?
+        } else {
+            CookiesEnd::before(&stored.sections, horizon)
+        };
+        let has = forms::Storage::of(&stored.sections);
         let parts = |Exported { body, warnings }| (Bytes::from(body), warnings);
-        let (body, warnings) = match self {
-            Self::Tagged(Format::Tool(output)) => export(call, stored, output).await?,
+        let (body, mut warnings) = match self.clone() {
+            Self::Tagged(Format::Tool(output)) => parts(export(stored.sections, output).await?),
             Self::Tagged(format) => (render(stored, format).await?, Vec::new()),
             Self::SeleniumAt(url) => parts(
                 sized(size, move || {
@@ -169,39 +195,32 @@ impl View {
                 .await??,
             ),
         };
-        for warning in &warnings {
-            append_warning(&mut headers, warning);
+        let is_for_tool = matches!(self.format(), None | Some(Format::Tool(_)));
+        if is_for_tool && !(has.has_cookies || has.has_origins || has.has_databases) {
+            let text = "the session has no cookies and no storage, so it logs no browser in; save it after the login";
+            warnings.insert(0, text.to_owned());
         }
-        Ok(Answer {
-            headers,
-            tag,
-            ..Answer::json(StatusCode::OK, vec![body])
+        Ok(Rendered {
+            session,
+            version,
+            name,
+            body,
+            coding: Coding::Identity,
+            warnings,
+            cookies_end,
+            horizon,
         })
     }
 }
 
-/// A login in a tool's form, and the warnings of its conversion.
-async fn export(
-    call: &Call,
-    stored: StoredSession,
-    output: Output,
-) -> Result<(Bytes, Vec<String>), ApiError> {
-    let StoredSession {
-        session, sections, ..
-    } = stored;
-    if let Some(converted) = call.app.forms.get(session, output, &sections) {
-        return Ok(converted);
-    }
-    let source = FieldsId::of(&sections);
+/// A login in a tool's form.
+async fn export(sections: Sections, output: Output) -> Result<Exported, ApiError> {
     let usual = (sections.len() <= SNIFF_INLINE_BYTES)
         .then(|| forms::export_usual_state(&sections, output));
-    let Exported { body, warnings } = match usual.flatten() {
+    Ok(match usual.flatten() {
         Some(exported) => exported,
         None => sized(sections.len(), move || forms::export(&sections, output)).await??,
-    };
-    let converted = (body.into_boxed_slice().into(), warnings);
-    call.app.forms.insert(session, output, source, &converted);
-    Ok(converted)
+    })
 }
 
 /// The document of a session.

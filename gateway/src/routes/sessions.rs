@@ -376,7 +376,7 @@ pub(super) async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite,
     call.note_use(reply.session, UseKind::Write);
     if creates && reply.replayed && reply.stored.is_none() && !minimal {
         // The session has moved or ended since the first attempt. Read it from where it lives now.
-        let read = Box::pin(fetch(call, Address::Id(reply.session), &[]));
+        let read = Box::pin(fetch(call, Address::Id(reply.session)));
         let found = timeout_at(deadline.at, read).await;
         let found = found.ok().and_then(Result::ok);
         reply.stored = found.and_then(|it| it.stored.ok()).map(|it| *it);

@@ -33,7 +33,7 @@ pub(super) fn region_losses(
     let records = sessions.records_need(tenant.id);
     let effect = |region: RegionId| {
         let Some(next) =
-            successor(region, &all, &tenant.residency, |_| false).map(|next| names.name_of(next))
+            successor(region, &all, &tenant.copy_rule(), |_| false).map(|next| names.name_of(next))
         else {
             return "Nothing works until the region is back.".to_owned();
         };

@@ -37,6 +37,8 @@ pub(crate) struct MemoryStore {
     pub(crate) gate: Mutex<Option<Arc<Notify>>>,
     /// The regions that the store reports as away.
     pub(crate) outages: Mutex<RegionOutages>,
+    /// Reads that have returned a document.
+    pub(crate) documents_read: AtomicU64,
 }
 
 #[derive(Default)]
@@ -74,6 +76,7 @@ impl MemoryStore {
             changes,
             gate: Mutex::default(),
             outages: Mutex::default(),
+            documents_read: AtomicU64::new(0),
         }
     }
 
@@ -323,6 +326,7 @@ impl Sessions for MemoryStore {
                 staleness,
             });
         }
+        self.documents_read.fetch_add(1, Ordering::SeqCst);
         Ok(ReadReply::Found {
             stored: Box::new(stored),
             staleness,

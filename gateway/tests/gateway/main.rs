@@ -3,6 +3,7 @@
 #![expect(clippy::panic, reason = "helpers of tests fail as tests do")]
 
 mod auth;
+mod cached_loads;
 mod client;
 mod contract;
 mod corpus;

@@ -1,7 +1,7 @@
 //! Backs up the ledgers and audit logs of a shard, and restores them. Records and closed invoices never change, so a backup stores
 //! only those that the last one lacks, and a summary of each ledger.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use api::admin::{BackupInput, KnownLedger, KnownRecords};
 use http::Method;
@@ -64,10 +64,24 @@ async fn summaries_of(place: &BackupStore, ledgers: &Ledgers) -> Result<Summarie
 
 /// The summaries of all ledgers in a backup.
 pub(crate) async fn summaries(place: &BackupStore, set: &BackupSet) -> Result<Summaries, Problem> {
+    let extent = |LedgerSummary { position, .. }: &LedgerSummary| {
+        (
+            position.head.records,
+            position.audit.records,
+            position.invoice,
+        )
+    };
     let mut all = Summaries::new();
     for ledgers in set.ledgers() {
-        // A ledger that moved during the backup may be in two groups. The later one has more of it.
-        all.extend(summaries_of(place, ledgers).await?);
+        // A ledger that moved during the backup may be in two groups.
+        for (tenant, summary) in summaries_of(place, ledgers).await? {
+            if all
+                .get(&tenant)
+                .is_none_or(|other| extent(other) <= extent(&summary))
+            {
+                all.insert(tenant, summary);
+            }
+        }
     }
     Ok(all)
 }
@@ -92,12 +106,19 @@ pub(crate) async fn back_up(
         group.ledgers = Some(back_up_shard(source, shard, place, set, before).await?);
     }
     let mut records = BTreeMap::new();
-    for group in source.record_groups() {
+    let mut unread = VecDeque::from(source.record_groups());
+    while let Some(group) = &unread.pop_front() {
         let before = base.and_then(|base| base.records.get(&group.group));
         records.insert(
             group.group.clone(),
             back_up_shard(source, group, place, set, before).await?,
         );
+        if unread.is_empty() && source.missing().is_none() {
+            // Tenants may have gone to a group that is newer than the backup.
+            source.refresh().await?;
+            unread.extend(source.record_groups());
+            unread.retain(|group| !records.contains_key(&group.group));
+        }
     }
     if source.has_moves() && source.missing().is_none() {
         check_complete(
@@ -114,7 +135,7 @@ pub(crate) async fn back_up(
     Ok(records)
 }
 
-/// Fails if a ledger has moved to a group that was read before, or that is newer than the backup.
+/// Fails if a ledger has moved to a group that was read before.
 async fn check_complete(
     place: &BackupStore,
     tenants: Tenants,

@@ -156,7 +156,7 @@ impl<'a> SourceCluster<'a> {
     }
 
     /// Reads the status again.
-    async fn refresh(&self) -> Result<Arc<ClusterStatus>, Problem> {
+    pub(crate) async fn refresh(&self) -> Result<Arc<ClusterStatus>, Problem> {
         let status = Arc::new(cluster_status(self.servers).await?);
         let mut layout = self.layout.lock();
         for listed in &status.regions {
@@ -241,26 +241,34 @@ impl<'a> SourceCluster<'a> {
         Arc::clone(&self.layout.lock().status)
     }
 
-    /// The record groups. In a partial backup, only those of which a voter answers.
-    pub(crate) fn record_groups(&self) -> impl Iterator<Item = &GroupStatus> {
-        let is_whole = self.missing().is_none();
-        self.cluster.groups.iter().filter(move |group| {
+    /// The record groups, in their order. In a partial backup, only those of which a voter answers.
+    pub(crate) fn record_groups(&self) -> Vec<GroupStatus> {
+        let (is_whole, latest) = (self.missing().is_none(), self.latest());
+        // It is empty until the first refresh.
+        let latest = if latest.placement.is_empty() {
+            &self.cluster
+        } else {
+            &*latest
+        };
+        let answers = |id| {
+            latest
+                .nodes
+                .iter()
+                .any(|node| node.id == id && node.reachable)
+        };
+        let groups = latest.placement.iter().filter_map(|placed| {
+            let mut known = latest.groups.iter().chain(&self.cluster.groups);
+            known.find(|group| group.group == placed.group)
+        });
+        let groups = groups.filter(|group| {
+            let mut voters = group
+                .replicas
+                .iter()
+                .filter(|replica| replica.role == "voter");
             group.group.starts_with("records-")
-                && self
-                    .cluster
-                    .placement
-                    .iter()
-                    .any(|placed| placed.group == group.group)
-                && (is_whole
-                    || group.replicas.iter().any(|replica| {
-                        replica.role == "voter"
-                            && self
-                                .cluster
-                                .nodes
-                                .iter()
-                                .any(|node| node.id == replica.node && node.reachable)
-                    }))
-        })
+                && (is_whole || voters.any(|voter| answers(voter.node)))
+        });
+        groups.cloned().collect()
     }
 
     /// Names the regions with shards that do not answer, if there are any. A walk may find more of them.

@@ -4,7 +4,7 @@
 //! everywhere. Tenants with the same number and name also count as the same, because operators choose the names, and
 //! `pspd dev` always creates the same tenants.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use environment::exit::{Exit, OrProblem as _, Problem};
@@ -24,6 +24,10 @@ pub(crate) struct Tenants {
     pub(crate) all: BTreeMap<TenantId, Tenant>,
     /// The frames of the API keys, each with its tenant.
     pub(crate) keys: Vec<(TenantId, Frame)>,
+    /// The names of all tenants that were read.
+    names: BTreeSet<String>,
+    /// The tenants that have an API key with a sealed name.
+    with_sealed_keys: BTreeSet<TenantId>,
 }
 
 impl Tenants {
@@ -46,8 +50,15 @@ impl Tenants {
             match frame {
                 Frame::Plans(plans) => read.plans = plans,
                 Frame::RemovedRegion(_) => read.removed_regions.push(frame),
-                Frame::Tenant(tenant) => drop(read.all.insert(tenant.id, *tenant)),
-                Frame::ApiKey(_, ref key) => read.keys.push((key.tenant, frame)),
+                Frame::Tenant(tenant) => {
+                    read.names.insert(tenant.name.clone());
+                    read.all.insert(tenant.id, *tenant);
+                }
+                Frame::ApiKey(_, ref key) => {
+                    read.with_sealed_keys
+                        .extend(is_sealed(&key.name).then_some(key.tenant));
+                    read.keys.push((key.tenant, frame));
+                }
                 _ => {}
             }
         }
@@ -56,13 +67,10 @@ impl Tenants {
 
     /// Whether a tenant is not erased, and has a sealed title, member or name of an API key.
     pub(crate) fn needs_name_key(&self, tenant: &Tenant) -> bool {
-        let is_sealed_key = |(of, frame): &(TenantId, Frame)| {
-            *of == tenant.id && matches!(frame, Frame::ApiKey(_, key) if is_sealed(&key.name))
-        };
         tenant.erased.is_none()
             && (is_sealed(&tenant.title)
                 || tenant.has_sealed_members()
-                || self.keys.iter().any(is_sealed_key))
+                || self.with_sealed_keys.contains(&tenant.id))
     }
 
     /// Drops all tenants but the one with this name.
@@ -94,10 +102,7 @@ impl Tenants {
     /// Fails with the reason if another one of these has the tenant's number or name.
     pub(crate) fn has_room_for(&self, tenant: &Tenant) -> Result<(), String> {
         let is_taken = !self.has(tenant)
-            && self
-                .all
-                .values()
-                .any(|other| other.id == tenant.id || other.name == tenant.name);
+            && (self.all.contains_key(&tenant.id) || self.names.contains(&tenant.name));
         if is_taken {
             return Err("another tenant has this number or name".to_owned());
         }

@@ -13,6 +13,7 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::time::Instant;
 
 use super::Load;
+use super::caches::CacheSizes;
 use super::cgroup::Limits;
 use crate::metrics::{Registry, kib};
 use environment::config::Config;
@@ -54,7 +55,7 @@ impl Meter {
             window: config.scale.window.0,
             millicores: config.scale.cores.map(|cores| cores.0.into()),
             thread_millicores: super::worker_threads(config) as u64 * u64::from(WHOLE),
-            cache_bytes: config.storage.memory.0,
+            cache_bytes: CacheSizes::of(&config.storage).total(),
             samples: VecDeque::new(),
             surroundings: None,
         }

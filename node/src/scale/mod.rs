@@ -3,6 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | `meter`, `cgroup` | this node's load, and what it may use |
+//! | `caches` | the share of that memory which caches get |
 //! | `survey` | the region as the deciding node sees it, and its faults |
 //! | `decider`, `retirement` | decisions (by `model::scale`), and the steps that follow them |
 //! | `provider`, `exec`, `kubernetes` | what starts and stops nodes |
@@ -10,6 +11,7 @@
 //! Another node may take over at any moment. So a step's state is in the cluster (`NodePhase::Retiring`) or in the
 //! provider, each call can be repeated, and a new decider waits for a pause before it begins a step.
 
+pub(crate) mod caches;
 mod cgroup;
 mod decider;
 mod exec;

@@ -12,6 +12,7 @@ use raft::transport;
 use raft::transport::ca::Identity;
 use service::Service;
 
+use crate::scale::caches::CacheSizes;
 use crate::{cluster_id, join, rebuild};
 use environment::config::{Config, Member, OtherRegion};
 use environment::exit::{Exit, Problem, chain};
@@ -90,7 +91,7 @@ async fn start_host(
 fn tuning(config: &Config) -> Tuning {
     let (storage, cluster) = (&config.storage, &config.cluster);
     let mut tuning = Tuning::default();
-    tuning.state.memory_bytes = usize::try_from(storage.memory.0).unwrap_or(usize::MAX);
+    tuning.state.memory_bytes = CacheSizes::of(storage).storage;
     tuning.log_bytes = storage.shard_log.0;
     tuning.scrub = ScrubPace {
         every: storage.scrub_every.0,

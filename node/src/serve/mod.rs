@@ -39,6 +39,7 @@ use crate::backups::ScheduledBackups;
 use crate::credentials::{self, Watcher, master_keys};
 use crate::host_admin::HostAdmin;
 use crate::metrics::{NODE_EDGE, Registry};
+use crate::scale::caches::CacheSizes;
 use crate::sso::OidcProvider;
 use crate::tasks::{self, Tasks};
 use crate::traces::Exporter;
@@ -81,6 +82,7 @@ fn service_config(config: &Config) -> ServiceConfig {
         auth_max_age: config.keys.auth_max_age.0,
         region_loss_timeout: config.cluster.failover_after.0,
         clock_rate: crate::lease_clock::rate(&config.cluster.region_name),
+        cache_bytes: CacheSizes::of(&config.storage).documents,
         ..ServiceConfig::default()
     }
 }
@@ -132,6 +134,7 @@ impl Node {
         )
         .await
         .map_err(gateway_problem)?;
+        gateway.set_response_cache_bytes(CacheSizes::of(&config.storage).responses);
         gateway.set_public_urls(public_urls(config));
         let time = Arc::<ClusterClock>::clone(&clock);
         let watcher = Watcher::new(config, gateway.credentials(), time)?;

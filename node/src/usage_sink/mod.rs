@@ -23,7 +23,8 @@ use model::id::TenantId;
 use model::lru::Lru;
 use model::shard::SinkStream;
 use model::tenant::service::Tenancy as _;
-use service::{Service, SinkBatch};
+use service::{Service, SinkBatch, UnsentLedger};
+use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use backoff::Backoff;
@@ -119,7 +120,7 @@ impl UsageSink {
         let (mut behind, mut any) = (0_u64, false);
         let mut round = Round::begin(self.failed_with);
         // A node that is starting or cut off leads no ledger.
-        while let Ok(mut page) = self.service.sink().unsent_ledgers(round.after) {
+        while let Some(mut page) = self.unsent_after(round.after).await {
             if !round.take(&mut page) {
                 break;
             }
@@ -143,6 +144,15 @@ impl UsageSink {
         metrics::counter!("psp_usage_sink_ledger_reads_total")
             .absolute(self.service.sink().ledgers_read());
         any
+    }
+
+    /// The next ledgers with unsent events. After a start, finding them reads all ledgers.
+    async fn unsent_after(&self, after: Option<TenantId>) -> Option<Vec<UnsentLedger>> {
+        let sink = Arc::clone(self.service.sink());
+        spawn_blocking(move || sink.unsent_ledgers(after))
+            .await
+            .ok()?
+            .ok()
     }
 
     /// Sends one batch of a stream, unless a backoff forbids it. Returns how many events the sink accepted, after this

@@ -49,14 +49,15 @@ impl WebhookSender {
 
     /// Sends events until it is dropped.
     pub(crate) async fn run(self) {
-        let (mut busy, mut turns) = (HashSet::new(), FuturesUnordered::new());
+        let (mut busy, mut turns) = (HashSet::<EndpointKey>::new(), FuturesUnordered::new());
         loop {
+            // After a start or a month's close, this reads the endpoints of all tenants.
+            let (queue, taken) = (Arc::clone(&self.queue), busy.clone());
+            let due = tokio::task::spawn_blocking(move || {
+                queue.due(&taken, MAX_TURNS.saturating_sub(taken.len()))
+            });
             // A node that is starting or cut off leads no ledger.
-            for endpoint in self
-                .queue
-                .due(&busy, MAX_TURNS.saturating_sub(busy.len()))
-                .unwrap_or_default()
-            {
+            for endpoint in due.await.ok().and_then(Result::ok).unwrap_or_default() {
                 busy.insert(endpoint.key);
                 turns.push(self.turn(endpoint));
             }

@@ -231,7 +231,7 @@ async fn schedules(first: u64, count: u64, ahead: Duration) -> usize {
 }
 
 /// How far a clock must be ahead for its month to end after this time.
-fn ahead_of_the_end(of: Duration) -> Duration {
+pub(crate) fn ahead_of_the_end(of: Duration) -> Duration {
     let now = now();
     let month = month_at(now);
     // If this month ends before the cluster is ready, the next one counts.

@@ -31,6 +31,7 @@ mod growth;
 mod histories;
 mod identity;
 mod leader_header;
+mod many_tenants;
 mod master_key;
 mod moves;
 mod names;

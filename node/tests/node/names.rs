@@ -65,6 +65,24 @@ async fn save(cluster: &Cluster, name: &str, headers: &[(&str, &str)]) -> Answer
     send(cluster, &line, headers, json!({"tags": ["t"]})).await
 }
 
+/// Each session has version 1.1, so only its id tells the cached responses apart.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cached_load_follows_its_name_to_the_next_session() {
+    let cluster = &start().await;
+    for _ in 0..2 {
+        let made = save(cluster, "cached", &[]).await;
+        for address in ["@cached", "@cached", made.id(), made.id()] {
+            let loaded = ask(cluster, &format!("GET /{address}")).await;
+            assert_eq!(
+                (loaded.id(), loaded.header("psp-name")),
+                (made.id(), "cached")
+            );
+        }
+        assert_eq!(ask(cluster, "DELETE /@cached").await.status, 200);
+    }
+    assert_eq!(ask(cluster, "GET /@cached").await.status, 404);
+}
+
 async fn a_name_stands_wherever_an_id_may(cluster: &Cluster) {
     let made = save(cluster, "GitHub", &[]).await;
     assert_eq!((made.status, made.header("psp-name")), (201, "GitHub"));

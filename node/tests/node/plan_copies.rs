@@ -8,7 +8,8 @@ use crate::support::{assert_contains, assert_members, dev};
 async fn the_status_names_an_sla_that_is_not_backed_and_its_command_fixes_that() {
     let cluster = dev().with_nodes(1).with_argument("--regions=eu,us,ap");
     let cluster = cluster.with_setting("cluster.shards=1").start().await;
-    let copies = json!({"mode": "geo-sync", "whenSilent": "stop", "failover": "automatic"});
+    let copies =
+        json!({"mode": "geo-sync", "whenSilent": "stop", "count": 2, "failover": "automatic"});
     let backed = json!({"copies": copies, "copiesFollowPlan": true});
     assert_members(&cluster.json("tenant show payg"), &backed);
     let plan = cluster.json("plan ls -o json")["plans"]["payg"].take();
@@ -19,6 +20,20 @@ async fn the_status_names_an_sla_that_is_not_backed_and_its_command_fixes_that()
     let unbacked = || cluster.json("cluster status -o json")["unbacked_slas"].take();
     assert_eq!(unbacked(), json!([]));
 
+    for (option, count) in [
+        ("--copy-count 3", json!(3)),
+        ("--copies geo", json!(3)),
+        ("--copy-count all", json!(null)),
+    ] {
+        assert_eq!(
+            cluster.json(&format!("tenant set payg {option}"))["copies"]["count"],
+            count
+        );
+    }
+    assert_contains(
+        &cluster.fails("tenant set payg --copy-count 1"),
+        &["at least 2"],
+    );
     cluster.run("tenant set payg --copies none");
     cluster.run("tenant make bank --plan payg --regions us");
     let fixes = [

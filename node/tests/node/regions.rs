@@ -215,6 +215,18 @@ async fn a_session_follows_its_user_and_settles_between_two() {
         let there = writes(&clients, EU, &id, 1).await;
         assert!(here[0] < near && there[0] >= near, "{here:?} {there:?}");
     }
+    // Loads count too, although their gateway has the response.
+    let loaded = format!("sessions/{}", clients.create(EU, clients.key("payg")).await);
+    let mut shortest = near;
+    for _ in 0..40 {
+        let begun = Instant::now();
+        assert_eq!(
+            clients.get(AP, clients.key("payg"), &loaded).await.0,
+            StatusCode::OK
+        );
+        shortest = shortest.min(begun.elapsed());
+    }
+    assert!(shortest < near, "the session has not followed its reader");
     // A region that cannot be reached gets no session, and delays no write.
     cluster.dev_node("kill", EU);
     let path = format!("sessions/{id}/move");

@@ -11,6 +11,7 @@ use crate::node::local_node::LocalNode;
 use crate::regions::access_log::AccessLog;
 use crate::regions::homes::Homes;
 use crate::regions::leases::Leases;
+use crate::regions::promotions::Promotions;
 use crate::regions::replication::Replication;
 use crate::regions::states::Regions;
 use crate::regions::successors::Successors;
@@ -27,9 +28,10 @@ pub(crate) struct Core {
     pub(crate) node: Arc<LocalNode>,
     pub(crate) router: Arc<Router>,
     pub(crate) regions: Arc<Regions>,
-    pub(crate) homes: Arc<Homes>,
     pub(crate) leases: Arc<Leases>,
     pub(crate) replication: Arc<Replication>,
+    pub(crate) promotions: Arc<Promotions>,
+    pub(crate) homes: Arc<Homes>,
     pub(crate) successors: Arc<Successors>,
     pub(crate) documents: Arc<Documents>,
     pub(crate) sizes: Arc<SessionSizes>,
@@ -49,9 +51,10 @@ impl Core {
         let node = Arc::new(node);
         let router = Arc::new(Router::new(&node));
         let regions = Arc::new(Regions::new(&node));
-        let homes = Arc::new(Homes::new(&node, &router, &regions));
         let leases = Arc::new(Leases::new(&node, &router, &regions));
         let replication = Arc::new(Replication::new(&node, &router, &regions, &leases));
+        let promotions = Arc::new(Promotions::new(&node, &router, &regions, &replication));
+        let homes = Arc::new(Homes::new(&node, &router, &regions, &promotions));
         let successors = Arc::new(Successors::new(&router, &regions, &replication));
         let documents = Arc::new(Documents::new(&node));
         let sizes = Arc::new(SessionSizes::new(&node, &router, &homes, &documents));
@@ -75,9 +78,10 @@ impl Core {
             node,
             router,
             regions,
-            homes,
             leases,
             replication,
+            promotions,
+            homes,
             successors,
             documents,
             sizes,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use model::id::GroupId;
 use tokio::time::MissedTickBehavior;
 
 use super::core_parts::Core;
@@ -65,6 +66,13 @@ fn intervals_per_heartbeat(heartbeat: Duration, interval: Duration) -> u32 {
 /// Triggers a heartbeat without waiting for the group. A group that is too busy to take it is sending other messages,
 /// which have the same effect.
 fn heartbeat(replica: &Replica) {
+    // These groups have a learner on nearly every node. A shard's learner is about to vote, and must be known to run.
+    if replica.parts.group == GroupId::Meta || replica.parts.group.is_directory() {
+        let (voters, members) = (replica.voters(), replica.members().into_iter());
+        let learners = members.filter(|member| !voters.contains(member));
+        let acks = &replica.parts.acks;
+        acks.let_rest(learners.map(|node| node.0).collect());
+    }
     if let Some(Err(error)) = replica.parts.raft.trigger().heartbeat().now_or_never() {
         tracing::debug!(group = %replica.parts.group, %error, "the group stops: no heartbeat");
     }

@@ -82,6 +82,7 @@ pub(super) fn edge_may_propose(edge: NodeId, command: &MetaCommand) -> bool {
         | MetaCommand::SetRegionReplicas { .. }
         | MetaCommand::Region(_)
         | MetaCommand::ConfirmCopies(_)
+        | MetaCommand::ConfirmCopiesOf { .. }
         | MetaCommand::AddOutages(..)
         | MetaCommand::Records(_)
         | MetaCommand::DataLoss(_)

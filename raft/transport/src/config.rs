@@ -39,7 +39,8 @@ impl Config {
 pub struct Timing {
     /// Timeout of a dial, including the greeting.
     pub dial: Duration,
-    /// The interval of keep-alives on an idle main connection. Must be less than a third of `idle`.
+    /// The interval of keep-alives on an idle main connection. Must be less than half of `idle`. The default is
+    /// above the interval of probes, so a running node sends none.
     pub keep_alive: Duration,
     /// The time without any packet after which a main connection is closed.
     pub idle: Duration,
@@ -49,7 +50,7 @@ impl Default for Timing {
     fn default() -> Self {
         Self {
             dial: Duration::from_secs(1),
-            keep_alive: Duration::from_millis(300),
+            keep_alive: Duration::from_millis(550),
             idle: Duration::from_millis(1200),
         }
     }

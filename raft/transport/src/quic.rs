@@ -12,7 +12,7 @@
 //!   append's packets. So packets that only acknowledge are requested (draft-ietf-quic-ack-frequency) for every
 //!   [`ACK_THRESHOLD`] packets instead of every two. A gap is still reported at once.
 //! - **Timers.** The initial estimate of the round-trip time is that within a region, so that an early loss costs
-//!   milliseconds. Only the main connection sends keep-alives, so an idle region sends a few small packets a second.
+//!   milliseconds. Only the main connection sends keep-alives.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

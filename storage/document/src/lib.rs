@@ -68,7 +68,7 @@ pub use checksum::Checksum;
 pub use clean::{CleanReport, clean};
 pub use error::DocumentError;
 pub use save::{LoginRule, Save, Saved, patch_login, with_whole_login};
-pub use sections::{FieldsId, Sections};
+pub use sections::Sections;
 pub use serve::{Served, serve, serve_v1};
 pub use sites::lost_sites_warning;
 pub use size_limit::MAX_CONVERTED_BYTES;

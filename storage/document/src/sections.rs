@@ -10,7 +10,7 @@
 //! to the layer that stores them.
 
 use std::fmt;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 use primitives::time::UnixMillis;
@@ -51,24 +51,6 @@ pub struct Sections {
     pub(crate) checksum: Checksum,
     pub(crate) summary: Arc<Summary>,
     pub(crate) tallies: TallyCache,
-}
-
-/// Recognizes the fields of some [`Sections`] and of their unchanged clones. It does not keep their content in memory.
-#[derive(Debug)]
-pub struct FieldsId(Weak<[Option<Part>; Field::COUNT]>);
-
-impl FieldsId {
-    /// That of these sections.
-    #[must_use]
-    pub fn of(sections: &Sections) -> Self {
-        Self(Arc::downgrade(&sections.fields))
-    }
-
-    /// Whether they have the same fields. `Arc::make_mut` moves fields that change, and no others get their address.
-    #[must_use]
-    pub fn is_of(&self, sections: &Sections) -> bool {
-        self.0.as_ptr() == Arc::as_ptr(&sections.fields)
-    }
 }
 
 /// The value of a field.

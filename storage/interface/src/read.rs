@@ -27,6 +27,9 @@ pub struct ReadRequest {
     pub session: SessionId,
     /// Which writes the answer must show.
     pub consistency: Consistency,
+    /// Whether a client loads the session, and the gateway caches the response. The read then counts as a use even if its
+    /// version is known. Since format 16.
+    pub is_cached_load: Added<bool>,
     /// The version in the client's `PSP-Consistency` token. The answer is not older and belongs to the same history.
     pub at_least: Option<Version>,
     /// Versions that the client has. If the session has one of them, the answer needs no document.
@@ -49,6 +52,7 @@ impl ReadRequest {
             tenant,
             session,
             consistency: Consistency::Linearizable,
+            is_cached_load: Added(false),
             at_least: None,
             known_versions: Vec::new(),
             timeout,

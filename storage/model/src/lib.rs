@@ -12,7 +12,7 @@
 //! | [`leadership`] | which voter of a group should lead it |
 //! | [`rebalance`] | the steps from the present replicas to the wanted ones |
 //! | [`scale`] | how many nodes and edges a load needs |
-//! | [`state`], [`format`](mod@format) | the keys of stored values, and the formats |
+//! | [`state`], `extent`, [`format`](mod@format) | the keys of stored values, and the formats |
 //! | [`service`] | the errors of calls to the store |
 //! | [`status`] | the schema of a cluster's status |
 //! | [`backup`] | the frames of a backup |
@@ -46,6 +46,7 @@
 )]
 
 pub mod backup;
+mod extent;
 pub mod format;
 pub mod leadership;
 pub mod meta;

@@ -9,6 +9,7 @@ use bincode::{Decode, Encode};
 use bytes::Bytes;
 
 use crate::calendar::{Day, Month};
+pub use crate::extent::Extent;
 use crate::format::Format;
 use crate::id::{ChunkId, GroupId, RegionId, SessionId, ShardId, Slot, TenantId, Version};
 use crate::tenant::{KeyHash, KeyId};
@@ -294,11 +295,32 @@ pub trait StateRead {
     /// When the value cannot be read or is damaged.
     fn get(&self, key: &Key) -> Result<Option<Bytes>, StateError>;
 
-    /// Up to `limit` values whose keys have the same variant as `from`, in the order of their keys, from `from` on.
+    /// Up to `limit` values within `extent`, in the order of their keys, from `from` on.
     ///
     /// # Errors
     /// When a value cannot be read or is damaged.
-    fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError>;
+    fn scan_within(
+        &self,
+        extent: Extent,
+        from: &Key,
+        limit: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError>;
+
+    /// Scans the keys that have the same variant as `from`, across tenants.
+    ///
+    /// # Errors
+    /// As [`Self::scan_within`].
+    fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
+        self.scan_within(Extent::Kind, from, limit)
+    }
+
+    /// Scans only the tenant of `from`, so the cost does not depend on other tenants' rows or deletions.
+    ///
+    /// # Errors
+    /// As [`Self::scan_within`].
+    fn scan_tenant(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
+        self.scan_within(Extent::Tenant, from, limit)
+    }
 }
 
 impl<T: StateRead + ?Sized> StateRead for std::sync::Arc<T> {
@@ -306,8 +328,13 @@ impl<T: StateRead + ?Sized> StateRead for std::sync::Arc<T> {
         (**self).get(key)
     }
 
-    fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
-        (**self).scan(from, limit)
+    fn scan_within(
+        &self,
+        extent: Extent,
+        from: &Key,
+        limit: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError> {
+        (**self).scan_within(extent, from, limit)
     }
 }
 
@@ -335,8 +362,13 @@ impl<S: StateRead> StateRead for StateWithFormat<'_, S> {
         self.state.get(key)
     }
 
-    fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
-        self.state.scan(from, limit)
+    fn scan_within(
+        &self,
+        extent: Extent,
+        from: &Key,
+        limit: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError> {
+        self.state.scan_within(extent, from, limit)
     }
 }
 

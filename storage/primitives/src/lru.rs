@@ -60,6 +60,11 @@ impl<K: Hash + Eq, V, const CAPACITY: usize> Lru<K, V, CAPACITY> {
         self.0.pop(key)
     }
 
+    /// The value of the least recently used entry. This does not count as a use.
+    pub fn oldest(&self) -> Option<&V> {
+        self.0.peek_lru().map(|(_, value)| value)
+    }
+
     /// Removes the least recently used entry, and returns its value.
     pub fn evict(&mut self) -> Option<V> {
         self.0.pop_lru().map(|(_, value)| value)

@@ -107,8 +107,9 @@ impl RocksEngine {
     /// # Errors
     /// When RocksDB cannot start its threads.
     pub fn new(config: StateConfig) -> Result<Self, TabletError> {
-        let part = (config.memory_bytes / 8).min(MAX_USABLE_BYTES);
-        let cache = Cache::new_lru_cache(config.memory_bytes - 2 * part);
+        let values = config.memory_bytes / 8;
+        let buffers = values.min(MAX_USABLE_BYTES);
+        let cache = Cache::new_lru_cache(config.memory_bytes - values - buffers);
         let memtables = WriteBufferManager::new_write_buffer_manager_with_cache(
             config.memory_bytes / 8 * 3,
             false,
@@ -126,8 +127,8 @@ impl RocksEngine {
             memtables,
             env,
             commit_counter: CommitCounter::default(),
-            value_caches: SharedMemory::new(part),
-            write_buffers: SharedMemory::new(part),
+            value_caches: SharedMemory::new(values),
+            write_buffers: SharedMemory::new(buffers),
             in_use: Mutex::default(),
             creating: Mutex::default(),
         })

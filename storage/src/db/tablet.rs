@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use model::state::{Key, StateError, StateRead};
+use model::state::{Extent, Key, StateError, StateRead};
 use parking_lot::{Mutex, RwLock};
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::properties::{
@@ -99,11 +99,16 @@ impl RocksView {
     }
 
     /// Scans the snapshot of RocksDB, without the write buffer.
-    fn scan_base(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
+    fn scan_base(
+        &self,
+        extent: Extent,
+        from: &Key,
+        limit: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError> {
         let handle = self.handle();
         let start = keys::encode(from);
         let mut options = ReadOptions::default();
-        options.set_iterate_upper_bound(keys::end_of_kind(from));
+        options.set_iterate_upper_bound(keys::end_of(extent, from));
         let snapshot = self.state.snapshot.borrow_dependent();
         let mut iterator = snapshot.raw_iterator_opt(options);
         iterator.seek(start);
@@ -138,10 +143,18 @@ impl StateRead for RocksView {
         Ok(value.inspect(|value| state.cache.offer(key, value, generation)))
     }
 
-    fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
-        let recent = self.state.buffer.range(from, self.generation, limit);
+    fn scan_within(
+        &self,
+        extent: Extent,
+        from: &Key,
+        limit: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError> {
+        let recent = self
+            .state
+            .buffer
+            .range(extent, from, self.generation, limit);
         let recent = recent.iter().map(|(key, value)| (key, value.as_ref()));
-        merge_changes(recent, limit, |limit| self.scan_base(from, limit))
+        merge_changes(recent, limit, |limit| self.scan_base(extent, from, limit))
     }
 }
 
@@ -344,7 +357,12 @@ impl Tablet for RocksTablet {
             return Err(TabletError::Conflict);
         }
         // Done before this commit enters the buffer. So if the write fails, nothing of this commit is visible.
-        if head.state.buffer.bytes() >= self.write_buffers.share().max(MIN_WRITE_BUFFER_BYTES) {
+        if head.state.buffer.bytes()
+            >= self
+                .write_buffers
+                .buffer_share()
+                .max(MIN_WRITE_BUFFER_BYTES)
+        {
             self.write_to_rocksdb(&mut head)?;
         }
         let size = |key: &Key, value: Option<&Bytes>| {

@@ -19,6 +19,8 @@ use crate::db::shared_memory::SharedMemory;
 const ENTRY_BYTES: usize = 256;
 /// No larger value is cached, so that a single one cannot empty the cache.
 const MAX_VALUE_BYTES: usize = 64 * 1024;
+/// Most bytes that one new value evicts, so that no request waits while a large cache shrinks to a smaller share.
+const MAX_EVICTED_BYTES: usize = 2 * MAX_VALUE_BYTES;
 
 /// Whether values of this key may be in the cache.
 pub(super) fn is_cached(key: &Key) -> bool {
@@ -64,6 +66,7 @@ impl Entries {
             self.bytes += entry.bytes();
             self.values.insert(*key, entry);
         }
+        let max_bytes = max_bytes.max(self.bytes.saturating_sub(MAX_EVICTED_BYTES));
         while self.bytes > max_bytes
             && let Some(oldest) = self.values.evict()
         {
@@ -127,7 +130,7 @@ mod tests {
     use model::format::Format;
     use model::id::{ChunkId, RequestId, SessionId, TenantId, Version};
     use model::shard::{self, Body, Command, Content, Outcome, RequestTag, ShardEntry};
-    use model::state::{StateError, StateRead, StateWrite};
+    use model::state::{Extent, StateError, StateRead, StateWrite};
     use model::tenant::Policy;
     use model::time::UnixMillis;
     use proptest::prelude::*;
@@ -254,7 +257,12 @@ mod tests {
             Ok(self.values.get(key).cloned())
         }
 
-        fn scan(&self, from: &Key, _: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
+        fn scan_within(
+            &self,
+            _: Extent,
+            from: &Key,
+            _: usize,
+        ) -> Result<Vec<(Key, Bytes)>, StateError> {
             self.missed.borrow_mut().push(*from);
             Ok(Vec::new())
         }

@@ -11,11 +11,10 @@
 //!   any time.
 
 use std::collections::{BTreeMap, HashMap};
-use std::mem::discriminant;
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
-use model::state::Key;
+use model::state::{Extent, Key};
 use parking_lot::RwLock;
 
 /// Estimated memory of an entry besides its value, in bytes.
@@ -130,24 +129,24 @@ impl WriteBuffer {
         Some(version.value.clone())
     }
 
-    /// Returns the buffered entries that a view of this generation sees, from the key `from` to the end of its kind. It
+    /// Returns the buffered entries that a view of this generation sees, from the key `from` to the end of the extent. It
     /// stops after `limit` values, because later entries cannot change the first `limit` results of a scan.
     pub(super) fn range(
         &self,
+        extent: Extent,
         from: &Key,
         generation: u64,
         limit: usize,
     ) -> Vec<(Key, Option<Bytes>)> {
-        let kind = discriminant(from);
         let entries = self.0.read();
         let mut values = 0;
         let hashed = is_hashed(from)
-            .then(|| entries.sort_hashed(|key| discriminant(key) == kind && key >= from));
+            .then(|| entries.sort_hashed(|key| extent.reaches(from, key) && key >= from));
         hashed
             .into_iter()
             .flatten()
             .chain(entries.sorted.range(*from..))
-            .take_while(|(key, _)| discriminant(*key) == kind)
+            .take_while(|(key, _)| extent.reaches(from, key))
             .filter_map(|(key, newest)| Some((*key, newest.at(generation)?.value.clone())))
             .take_while(|(_, value)| {
                 let is_needed = values < limit;
@@ -219,13 +218,13 @@ mod tests {
                 }
                 let first = key(from);
                 let seen: Vec<_> = layer
-                    .range(&first, generation, usize::MAX)
+                    .range(Extent::Kind, &first, generation, usize::MAX)
                     .into_iter()
                     .map(|(key, value)| (key, plain(value)))
                     .collect();
                 let range: Vec<_> = expected
                     .range(first..)
-                    .filter(|(key, _)| discriminant(*key) == discriminant(&first))
+                    .filter(|(key, _)| Extent::Kind.reaches(&first, key))
                     .map(|(key, value)| (*key, *value))
                     .collect();
                 prop_assert_eq!(seen, range);
@@ -252,7 +251,7 @@ mod tests {
             ],
             1,
         );
-        let lengths = [0, 1, 2, 3].map(|limit| layer.range(&key(1), 1, limit).len());
+        let lengths = [0, 1, 2, 3].map(|limit| layer.range(Extent::Kind, &key(1), 1, limit).len());
         assert_eq!(lengths, [0, 2, 4, 5]);
     }
 

@@ -11,7 +11,7 @@ use std::ops::Deref;
 
 use model::calendar::{Day, Month};
 use model::id::{ChunkId, GroupId, RegionId, SessionId, ShardId, Slot, TenantId, Version};
-use model::state::{Due, Key};
+use model::state::{Due, Extent, Key};
 use model::tenant::{KeyHash, KeyId};
 use model::time::UnixMillis;
 
@@ -410,6 +410,16 @@ pub const ERASABLE_KINDS: [([u8; 1], [u8; 1]); 3] = [
 #[must_use]
 pub fn end_of_kind(key: &Key) -> [u8; 1] {
     [encode(key)[0] + 1]
+}
+
+/// Returns the end (exclusive) of a scan that begins at `from`.
+#[must_use]
+pub fn end_of(extent: Extent, from: &Key) -> Vec<u8> {
+    let tenant = from.tenant().filter(|_| extent == Extent::Tenant);
+    match tenant.and_then(|tenant| tenant.0.checked_add(1)) {
+        Some(next) => of_tenant(encode(from)[0], TenantId(next)).to_vec(),
+        None => end_of_kind(from).to_vec(),
+    }
 }
 
 fn session(out: KeyBytes, tenant: TenantId, id: &SessionId) -> KeyBytes {

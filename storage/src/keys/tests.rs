@@ -205,6 +205,16 @@ proptest! {
     }
 
     #[test]
+    fn the_end_of_a_scan_excludes_just_the_keys_that_it_must_not_reach(mut keys in prop::collection::vec(any_key(), 200)) {
+        keys.sort();
+        for (from, next) in keys.iter().zip(keys.iter().skip(1)) {
+            for (extent, key) in [(Extent::Kind, next), (Extent::Tenant, next), (Extent::Tenant, from)] {
+                prop_assert_eq!(encode(key).to_vec() < end_of(extent, from), extent.reaches(from, key));
+            }
+        }
+    }
+
+    #[test]
     fn every_key_lies_at_or_after_the_first_of_its_kind(key in any_key()) {
         let firsts = first_of_kinds();
         prop_assert!(firsts.is_sorted());

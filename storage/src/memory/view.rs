@@ -1,10 +1,9 @@
 //! A consistent view of a tablet in memory: later commits do not change it.
 
-use std::mem::discriminant;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::state::{Key, StateError, StateRead};
+use model::state::{Extent, Key, StateError, StateRead};
 use parking_lot::RwLock;
 
 use super::Shared;
@@ -41,11 +40,15 @@ impl StateRead for MemoryView {
             .cloned())
     }
 
-    fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
-        let kind = discriminant(from);
+    fn scan_within(
+        &self,
+        extent: Extent,
+        from: &Key,
+        limit: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError> {
         let shared = self.shared.read();
         let range = shared.values.range(*from..);
-        let same = range.take_while(|(key, _)| discriminant(*key) == kind);
+        let same = range.take_while(|(key, _)| extent.reaches(from, key));
         let shown =
             same.filter_map(|(key, versions)| Some((*key, at(versions, self.moment)?.clone())));
         let found: Vec<_> = shown.take(limit).collect();

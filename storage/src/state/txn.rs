@@ -5,10 +5,9 @@
 //! changes.
 
 use std::collections::BTreeMap;
-use std::mem::discriminant;
 
 use bytes::Bytes;
-use model::state::{Key, StateError, StateRead, StateWrite};
+use model::state::{Extent, Key, StateError, StateRead, StateWrite};
 
 use crate::state::View;
 
@@ -52,12 +51,15 @@ impl Txn {
         self.changes.is_empty()
     }
 
-    /// The changes of this transaction from the key `from` to the end of its kind.
-    fn own(&self, from: &Key) -> impl Iterator<Item = (&Key, Option<&Bytes>)> + Clone {
-        let kind = discriminant(from);
+    /// The changes of this transaction from the key `from` to the end of the extent.
+    fn own(
+        &self,
+        extent: Extent,
+        from: Key,
+    ) -> impl Iterator<Item = (&Key, Option<&Bytes>)> + Clone {
         self.changes
-            .range(*from..)
-            .take_while(move |(key, _)| discriminant(*key) == kind)
+            .range(from..)
+            .take_while(move |(key, _)| extent.reaches(&from, key))
             .map(|(key, value)| (key, value.as_ref()))
     }
 }
@@ -76,8 +78,15 @@ impl StateRead for Txn {
         }
     }
 
-    fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
-        merge_changes(self.own(from), limit, |limit| self.base.scan(from, limit))
+    fn scan_within(
+        &self,
+        extent: Extent,
+        from: &Key,
+        limit: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError> {
+        merge_changes(self.own(extent, *from), limit, |limit| {
+            self.base.scan_within(extent, from, limit)
+        })
     }
 }
 
@@ -139,8 +148,13 @@ mod tests {
             Ok(self.0.get(key).cloned())
         }
 
-        fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
-            let same = |key: &Key| discriminant(key) == discriminant(from);
+        fn scan_within(
+            &self,
+            extent: Extent,
+            from: &Key,
+            limit: usize,
+        ) -> Result<Vec<(Key, Bytes)>, StateError> {
+            let same = |key: &Key| extent.reaches(from, key);
             let range = self.0.range(from..).take_while(|(key, _)| same(key));
             Ok(range.take(limit).map(|(k, v)| (*k, v.clone())).collect())
         }

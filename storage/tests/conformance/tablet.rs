@@ -238,9 +238,16 @@ fn a_tablet_behaves_as_a_sorted_map(fixture: &Fixture) {
                 .take(limit);
             let expected: Vec<(Key, Bytes)> = range.map(|(k, v)| (*k, v.clone())).collect();
             prop_assert_eq!(&txn.scan(&from, limit).unwrap(), &expected);
+            let own: Vec<_> = expected
+                .iter()
+                .filter(|(key, _)| key.tenant() == from.tenant())
+                .cloned()
+                .collect();
+            prop_assert_eq!(&txn.scan_tenant(&from, limit).unwrap(), &own);
             tablet.commit(&txn, b"mark").unwrap();
             let view = tablet.view();
             prop_assert_eq!(&view.scan(&from, limit).unwrap(), &expected);
+            prop_assert_eq!(&view.scan_tenant(&from, limit).unwrap(), &own);
             prop_assert_eq!(view.get(&from).unwrap(), model.get(&from).cloned());
             Ok(())
         },

@@ -79,6 +79,7 @@ pub(super) async fn make_tenants(lab: &Lab, endpoint: &Endpoint) -> Result<(), F
         let copies = ReplicationSettings {
             mode,
             when_silent: SilentSuccessor::Stop,
+            count: model::tagged::Added(None),
             failover: match mode {
                 ReplicationMode::None => FailoverMode::Manual,
                 ReplicationMode::Geo | ReplicationMode::GeoSync => FailoverMode::Automatic,
@@ -120,6 +121,7 @@ pub(super) const fn read_request(
         known_versions: Vec::new(),
         timeout,
         scope: None,
+        is_cached_load: model::tagged::Added(false),
         unbilled: model::tagged::Added(false),
         revision: None,
     }

@@ -1988,6 +1988,7 @@ export interface components {
             total: number;
         };
         Copies: {
+            count?: number | null;
             failover: components["schemas"]["FailoverMode"];
             mode: components["schemas"]["ReplicationMode"];
             whenSilent: components["schemas"]["SilentSuccessor"];

@@ -67,7 +67,7 @@ impl Turn {
 
     /// The login of exactly this version, if it can be read and sent now.
     async fn state(self, call: &Call, session: SessionId, version: Version) -> Option<Vec<Bytes>> {
-        let found = fetch(call, Address::Id(session), &[]).await.ok()?;
+        let found = fetch(call, Address::Id(session)).await.ok()?;
         let stored = found
             .stored
             .ok()

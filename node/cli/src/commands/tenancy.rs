@@ -40,9 +40,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Copies, limits and retention stay JSON: the server checks them, and a later server knows more members.
 fn settings_body(settings: TenantChanges, mut copies: Value) -> Result<Value, Problem> {
     let follows_plan = settings.copies == Some(CopiesMode::Plan);
-    if follows_plan && (settings.when_silent.is_some() || settings.failover.is_some()) {
-        let text =
-            "`--copies plan` also takes the plan's failover: omit --failover and --when-silent";
+    if follows_plan
+        && (settings.when_silent.is_some()
+            || settings.failover.is_some()
+            || settings.copy_count.is_some())
+    {
+        let text = "`--copies plan` also takes the plan's other settings: omit --failover, --when-silent and --copy-count";
         return Err(Problem::new(Exit::Usage, text));
     }
     let pinned = |names: Vec<String>| (names != ["all"]).then_some(names);
@@ -64,6 +67,13 @@ fn settings_body(settings: TenantChanges, mut copies: Value) -> Result<Value, Pr
             copies[name] = value;
             body["copies"] = copies.clone();
         }
+    }
+    if let Some(text) = settings.copy_count {
+        let count = (text != "all").then(|| text.parse::<u8>()).transpose();
+        copies["count"] = to_json(&count.or_problem(Exit::Usage, || {
+            format!("--copy-count `{text}` is invalid: use 2 to 255, or `all`")
+        })?);
+        body["copies"] = copies;
     }
     let limits = r#"{"callsPerSecond":10,"burst":20}"#;
     let retention = r#"{"revisions":10,"revisionDays":30}"#;

@@ -187,7 +187,14 @@ struct File<'a> {
     public_url: Option<PublicUrl>,
     cluster: Cluster,
     secrets: Secrets,
+    storage: Storage,
     log: Log<'a>,
+}
+
+/// The nodes share a machine, so their caches must not follow its memory.
+#[derive(Serialize)]
+struct Storage {
+    memory: &'static str,
 }
 
 #[derive(Serialize)]
@@ -303,6 +310,7 @@ pub(super) fn write_config(
     let file = File {
         data: layout.data(node),
         worker_threads: 1,
+        storage: Storage { memory: "128MiB" },
         listen: Listen {
             http: layout.http(node).to_string(),
             admin: layout.admin(node).to_string(),

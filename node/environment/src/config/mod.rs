@@ -198,8 +198,12 @@ impl SecretFiles {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct StorageLimits {
-    /// Memory for the caches and the write buffers of all shards together, at least `16MiB`. Default: `128MiB`.
-    pub memory: ByteSize,
+    /// Memory for the caches and the write buffers of all shards together, at least `16MiB`. Default: `128MiB`, plus a
+    /// sixteenth of the memory beyond 1 GiB that the cgroup or the machine has. Set it if several nodes share a machine.
+    pub memory: Option<ByteSize>,
+    /// Memory for decrypted documents and the responses to loads. Default: `96MiB`, plus seven sixteenths of
+    /// the memory beyond 1 GiB unless `memory` is set.
+    pub document_memory: Option<ByteSize>,
     /// Size of a shard's log above which the node takes a snapshot and purges the log before it, at least `1MiB`. A
     /// node that was away for longer than the log reaches back gets a whole snapshot. Default: `256MiB`.
     pub shard_log: ByteSize,
@@ -213,7 +217,8 @@ pub struct StorageLimits {
 impl Default for StorageLimits {
     fn default() -> Self {
         Self {
-            memory: ByteSize(128 << 20),
+            memory: None,
+            document_memory: None,
             shard_log: ByteSize(256 << 20),
             scrub_every: Span(Duration::from_hours(24)),
             scrub_rate: ByteSize(8 << 20),
@@ -403,7 +408,7 @@ impl Config {
                 "admin.require_key needs secrets.operator_key",
             ),
             (
-                self.storage.memory.0 >= 16 << 20,
+                self.storage.memory.is_none_or(|size| size.0 >= 16 << 20),
                 "storage.memory is below its minimum of 16MiB",
             ),
             (

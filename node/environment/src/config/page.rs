@@ -133,7 +133,7 @@ fn structs() -> BTreeMap<String, Vec<Field>> {
     all
 }
 
-/// The values of a configuration that has only what is required, by their keys: `storage.memory` is `128MiB`.
+/// The values of a configuration that has only what is required, by their keys: `storage.shard_log` is `256MiB`.
 fn defaults() -> BTreeMap<String, String> {
     let (_folder, source) = source(MINIMAL);
     let config = format!("{:#?}", Config::load(&source).expect("a configuration"));

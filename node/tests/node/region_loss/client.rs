@@ -140,6 +140,12 @@ impl Call<'_> {
         Self { body, ..self }
     }
 
+    /// Drops the idempotency key, too.
+    pub(super) fn without_headers(mut self) -> Self {
+        self.headers.clear();
+        self
+    }
+
     pub(super) fn header(mut self, name: &'static str, value: &str) -> Self {
         self.headers.push((name, value.to_owned()));
         self

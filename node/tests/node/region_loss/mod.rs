@@ -8,6 +8,7 @@ mod fleet;
 mod growth;
 mod in_turn;
 mod load;
+mod many_logins;
 mod partial;
 mod removal;
 mod sentences;

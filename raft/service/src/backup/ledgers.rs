@@ -11,6 +11,7 @@ use model::format::Format;
 use model::id::{GroupId, TenantId};
 use model::limits::MAX_BOOKED_ACTIVATIONS;
 use model::meta::history::{self, BillingStart};
+use model::meta::records::RecordPlace;
 use model::meta::{MetaState, TenantCommand, tenants};
 use model::shard::records::Custody;
 use model::shard::{
@@ -128,7 +129,11 @@ impl Backups {
     ) -> Result<LedgerReader, TryError> {
         self.node.needs_format(Format::LEDGER_EVENTS)?;
         self.node.meta()?.barrier(STEP_TIMEOUT).await?;
+        // The view has all of a ledger only if the meta group names this group both before and after it is taken.
+        let before = self.node.read_meta(|meta| Ok(meta.clone()))?;
+        group.barrier(STEP_TIMEOUT).await?;
         let (view, links) = (View::of(group)?, self.node.links()?);
+        self.node.meta()?.barrier(STEP_TIMEOUT).await?;
         let (mut pending, mut after) = (Vec::new(), None);
         let has_audit_logs = self.node.writes_format(Format::BACKUP_SERVICE)?;
         let mut operator = has_audit_logs.then_some(TenantId::OPERATOR);
@@ -141,7 +146,11 @@ impl Backups {
                 .into_iter()
                 .chain(page.iter().map(|record| record.id))
             {
-                if self.regions.ledger_of(&links, tenant)? != group.id() {
+                if self.regions.ledger_of(&links, tenant)? != group.id()
+                    || group.id().is_records()
+                        && RecordPlace::load(&before, tenant)?
+                            .is_none_or(|place| place.group != group.id())
+                {
                     continue;
                 }
                 // A group that the ledger has just left has all of it until the meta group names the new one.

@@ -66,11 +66,12 @@ impl Parts {
             Request::Read(it) if !*it.unbilled => Some(SessionKey::new(it.tenant, it.session)),
             _ => None,
         };
+        let is_load = matches!(&request, Request::Read(it) if *it.is_cached_load);
         let reply = self
             .answer_request(&local, Shard { group, slots }, request)
             .await?;
         // A remote watch polls again and again for a version that it knows. The session does not move for that.
-        let is_use = !matches!(reply, Reply::Read(ReadReply::Unchanged { .. }));
+        let is_use = is_load || !matches!(reply, Reply::Read(ReadReply::Unchanged { .. }));
         match key.filter(|_| is_use) {
             Some(key) if local.is_leader() => self.core.access_log.note_remote_use(from, key),
             // A node of this region without a replica may read from any other one.
@@ -96,7 +97,8 @@ impl Parts {
             deadline,
             permit: &NoPermit,
         };
-        let reply = self.shard_writer.write_here(&job).await?;
+        // Boxed, or each read from another node would allocate and copy this future.
+        let reply = Box::pin(self.shard_writer.write_here(&job)).await?;
         Ok(Reply::Written(Box::new(reply), true))
     }
 
@@ -180,7 +182,7 @@ impl Parts {
             )),
             Request::MoveSession(request, budget) => {
                 let moved = self.moves.relocate_here(local, request, until(budget));
-                Ok(Reply::Relocated(moved.await?))
+                Ok(Reply::Relocated(Box::pin(moved).await?))
             }
             Request::Await(key, awaited, time) => {
                 let waited = self

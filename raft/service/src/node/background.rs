@@ -32,6 +32,8 @@ pub(crate) enum Job {
     EnforceResidency,
     /// Starts the streams of changes to other regions.
     SendChanges,
+    /// Removes copies beyond their tenant's count.
+    RemoveSurplusCopies,
     /// Records writes that were acknowledged without a successor.
     RecordDegraded,
     /// Asks how old the copies are that are read.
@@ -72,6 +74,8 @@ pub(crate) enum Job {
     RelayEvents,
     /// Moves tenants' own records to their record groups.
     MoveRecords,
+    /// Counts the tenants of record groups, so that those move for which there is no room.
+    SpreadRecords,
     /// Takes regions that join or leave to their next phase.
     CompletePhases,
     /// Looks for sessions that have lost their names while this region was lost.
@@ -103,12 +107,14 @@ impl Job {
             Self::FollowUsers => (250, 250, Runs::Always),
             Self::EnforceResidency => (5 * MINUTE, 5 * MINUTE, Runs::WithOtherRegions),
             Self::SendChanges | Self::QueryReplicaAges => (0, 500, Runs::Always),
+            Self::RemoveSurplusCopies => (10 * MINUTE, HOUR, Runs::WithOtherRegions),
             Self::RecordDegraded => (0, 20_000, Runs::Always),
             Self::CheckReturnedNames | Self::WatchContinuity => (200, 200, Runs::WithOtherRegions),
             Self::WatchRegions => (0, 200, Runs::WithOtherRegions),
             Self::MaintainLease => (0, 200, Runs::Always),
             Self::TakeOver => (200, 200, Runs::Always),
             Self::MoveRecords => (250, 250, Runs::WithOtherRegions),
+            Self::SpreadRecords => (2000, 1000, Runs::WithOtherRegions),
             Self::FollowKeys => (500, 500, Runs::WithOtherRegions),
             Self::CompletePhases | Self::DeliverConflicts => (1000, 1000, Runs::WithOtherRegions),
             Self::MaintainKeys => (100, 1000, Runs::Always),

@@ -126,6 +126,16 @@ impl LocalNode {
         Ok(query(&View::from(view))?)
     }
 
+    /// Like [`Self::read_meta`], for a read whose time grows with the number of tenants.
+    pub(crate) async fn scan_meta<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&View) -> Result<T, StateError> + Send + 'static,
+    ) -> Result<T, TryError> {
+        self.read_meta(|view| Ok(view.clone()))?
+            .long_read(query)
+            .await
+    }
+
     /// A tenant's record in this node's copy of the meta group.
     pub(crate) fn tenant(&self, tenant: TenantId) -> Result<Option<Tenant>, TryError> {
         self.read_meta(|view| tenants::load(view, tenant))

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::state::{Key, StateError, StateRead};
+use model::state::{Extent, Key, StateError, StateRead};
 
 use crate::error::{NotReadyReason, TryError};
+use raft_api::blocking::blocking;
 use raft_api::shard::ShardGroup;
 
 /// A consistent view. Cloning it is cheap.
@@ -18,6 +19,15 @@ impl View {
         let view = group.view();
         view.map(Self)
             .map_err(|_closed| TryError::NotReady(NotReadyReason::Stale))
+    }
+
+    /// Runs a read whose time grows with the state, apart from the threads that serve requests.
+    pub(crate) async fn long_read<T: Send + 'static>(
+        self,
+        read: impl FnOnce(&Self) -> Result<T, StateError> + Send + 'static,
+    ) -> Result<T, TryError> {
+        let found = blocking(move || read(&self)).await;
+        Ok(found.map_err(|_stopping| TryError::NotReady(NotReadyReason::Starting))??)
     }
 }
 
@@ -32,8 +42,13 @@ impl StateRead for View {
         self.0.get(key)
     }
 
-    fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
-        self.0.scan(from, limit)
+    fn scan_within(
+        &self,
+        extent: Extent,
+        from: &Key,
+        limit: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError> {
+        self.0.scan_within(extent, from, limit)
     }
 }
 

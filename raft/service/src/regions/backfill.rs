@@ -4,8 +4,6 @@
 //! Each shard counts its sessions with copies, and the copies that it has (`model::shard::ReplicationCounts`). So its
 //! records are read only if something has to change.
 
-use model::meta::MetaState;
-use model::meta::history;
 use model::time::UnixMillis;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +14,7 @@ use model::codec;
 use model::id::{GroupId, SessionId, SessionKey, ShardId, TenantId};
 use model::meta::tenants;
 use model::shard::{self, FeedProgress, Record, ReplicationCounts, ReplicationStep};
-use model::state::{Key, StateError, StateRead as _};
+use model::state::{Extent, Key, StateError, StateRead as _};
 use model::tenant::{ReplicationKind, Tenant};
 use tokio::time::Instant;
 
@@ -50,7 +48,12 @@ pub(crate) fn read_page(
     from: SessionKey,
     of: Option<TenantId>,
 ) -> Result<RecordPage, StateError> {
-    let rows = view.scan(&Key::Session(from.tenant, from.session), PAGE_RECORDS)?;
+    let extent = of.map_or(Extent::Kind, |_| Extent::Tenant);
+    let rows = view.scan_within(
+        extent,
+        &Key::Session(from.tenant, from.session),
+        PAGE_RECORDS,
+    )?;
     let mut found = Vec::with_capacity(rows.len());
     let mut next = None;
     let is_full = rows.len() == PAGE_RECORDS;
@@ -58,9 +61,6 @@ pub(crate) fn read_page(
         let Key::Session(tenant, session) = key else {
             return Ok((found, None));
         };
-        if of.is_some_and(|of| of != tenant) {
-            return Ok((found, None));
-        }
         let key = SessionKey { tenant, session };
         found.push((key, codec::decode(&value)?));
         next = key.next();
@@ -297,29 +297,28 @@ impl GroupQuery for LacksCopiesQuery {
 
     async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<bool, TryError> {
         node.meta()?.barrier(time_left(at.deadline)?).await?;
-        let confirmed = node.read_meta(MetaState::load)?.records.copies_confirmed;
-        for tenant in node.read_meta(tenants::all)? {
-            let kind = tenant.replication.replication_kind();
-            if tenant.erased.is_none()
-                && kind != ReplicationKind::None
-                && let changed = node.read_meta(|view| history::copies_changed(view, tenant.id))?
-                && confirmed < Some(changed)
-                && changed <= self.0
-            {
-                let (has, live) = (
-                    ReplicationCounts::load(&at.view, tenant.id)?,
-                    shard::live_sessions(&at.view, tenant.id)?,
-                );
-                let sent = if kind == ReplicationKind::Leased {
-                    has.with_lease
-                } else {
-                    has.without_lease
-                };
-                if sent < live || live > 0 && has.sent_to != tenant.residency.fingerprint() {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(false)
+        let time = self.0;
+        let changed = node
+            .scan_meta(move |meta| tenants::unconfirmed(meta, time))
+            .await?;
+        at.view
+            .long_read(move |view| lacks_copies(view, &changed))
+            .await
     }
+}
+
+fn lacks_copies(view: &View, tenants: &[Tenant]) -> Result<bool, StateError> {
+    for tenant in tenants.iter().filter(|tenant| tenant.erased.is_none()) {
+        let has = ReplicationCounts::load(view, tenant.id)?;
+        let sent = match tenant.replication.replication_kind() {
+            ReplicationKind::None => continue,
+            ReplicationKind::Copied => has.without_lease,
+            ReplicationKind::Leased => has.with_lease,
+        };
+        let live = shard::live_sessions(view, tenant.id)?;
+        if sent < live || live > 0 && has.sent_to != tenant.residency.fingerprint() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

@@ -11,11 +11,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bincode::{Decode, Encode};
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use interface::{NameState, Refused};
-use model::id::{GroupId, RegionId, SessionId, SessionKey, Slot};
+use model::id::{GroupId, RegionId, SessionId, SessionKey};
 use model::lru::Lru;
 use model::shard::{Live, Location, Record, SessionTransfer};
 use model::state::StateError;
@@ -25,10 +24,11 @@ use tokio::time::{Instant, sleep};
 use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
 use crate::node::view::View;
+use crate::regions::location_query::LocationQuery;
+use crate::regions::promotions::Promotions;
 use crate::regions::states::Regions;
 use crate::routing::links::{Links, group_in_region};
 use crate::routing::router::Router;
-use crate::routing::router::query::{GroupQuery, Queried};
 
 /// Timeout for asking all regions at once. An erasure is answered after it, even if a region does not have it yet.
 pub(crate) const ALL_REGIONS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -103,15 +103,22 @@ pub(crate) struct Homes {
     node: Arc<LocalNode>,
     router: Arc<Router>,
     regions: Arc<Regions>,
+    pub(crate) promotions: Arc<Promotions>,
     pub(crate) home_cache: HomeCache,
 }
 
 impl Homes {
-    pub(crate) fn new(node: &Arc<LocalNode>, router: &Arc<Router>, regions: &Arc<Regions>) -> Self {
+    pub(crate) fn new(
+        node: &Arc<LocalNode>,
+        router: &Arc<Router>,
+        regions: &Arc<Regions>,
+        promotions: &Arc<Promotions>,
+    ) -> Self {
         Self {
             node: Arc::clone(node),
             router: Arc::clone(router),
             regions: Arc::clone(regions),
+            promotions: Arc::clone(promotions),
             home_cache: HomeCache::default(),
         }
     }
@@ -167,6 +174,21 @@ impl Homes {
             }
             found => found,
         }
+    }
+
+    /// [`Self::find_group`], also if the region is lost. For requests that do not use [`Self::or_search`].
+    pub(crate) async fn find_serving_group(
+        &self,
+        links: &Links,
+        key: SessionKey,
+    ) -> Result<GroupId, TryError> {
+        let group = self.find_group(links, key).await?;
+        if let Some(home) = self.promotions.replaced_region(group, key.tenant)
+            && Box::pin(self.search(key, home, &mut LookupState::default())).await
+        {
+            return self.group_of(links, key.session);
+        }
+        Ok(group)
     }
 
     /// Whether the region in which this node would look for a session has left the cluster.
@@ -323,7 +345,7 @@ impl Homes {
     }
 
     /// Asks all regions but `silent` where a session lives. Returns whether a new home was found. `silent` itself does
-    /// not count as one: it may just be slow.
+    /// not count as one: it may just be slow. If it is lost, its successor takes the session over.
     pub(crate) async fn search(
         &self,
         SessionKey { tenant, session }: SessionKey,
@@ -353,10 +375,10 @@ impl Homes {
         let asked = others.map(|(region, _)| {
             let group = group_in_region(&links, session, region);
             async move {
-                let query = LocationQuery(SessionKey { tenant, session });
+                let key = SessionKey { tenant, session };
                 match self
-                    .router
-                    .query(group?, query, Instant::now() + SEARCH_TIMEOUT)
+                    .promotions
+                    .locate(group?, key, Instant::now() + SEARCH_TIMEOUT)
                     .await?
                 {
                     Location::Here(epoch, _) => Ok(Some((region, epoch))),
@@ -368,8 +390,14 @@ impl Homes {
         let answers: Vec<Result<_, TryError>> = join_all(asked).await;
         let found = answers.into_iter().flatten().flatten();
         let latest = found.max_by_key(|(_, epoch)| *epoch);
-        latest
-            .is_some_and(|home| self.home_cache.learn(session, home.0, home.1) && home.0 != silent)
+        let is_new =
+            latest.is_some_and(|(home, epoch)| self.home_cache.learn(session, home, epoch));
+        // Concurrent requests all leave a lost region, though only one of them learns the new home.
+        (is_new || self.regions.is_lost(silent))
+            && self
+                .home_cache
+                .of(session)
+                .is_some_and(|home| home != silent)
     }
 
     /// The group that has a session, in this region or another one, as far as this node knows.
@@ -399,24 +427,6 @@ impl Homes {
         let unknown = |queried| matches!(queried, Ok(Location::Unknown));
         // A region that does not answer may know the session.
         Ok(!queried.into_iter().all(unknown))
-    }
-}
-
-/// Where a session lives.
-#[derive(Encode, Decode)]
-pub(crate) struct LocationQuery(pub(crate) SessionKey);
-
-impl GroupQuery for LocationQuery {
-    const NUMBER: u8 = 8;
-    type Answer = Location;
-    type Part = LocalNode;
-
-    fn slot(&self) -> Option<Slot> {
-        Some(self.0.session.slot())
-    }
-
-    async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
-        Ok(Location::of(&at.view, self.0)?)
     }
 }
 

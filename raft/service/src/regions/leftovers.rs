@@ -14,7 +14,7 @@ use model::tagged::Added;
 use model::tenant::replication::ReplicationMode;
 
 use super::backfill::read_page;
-use super::homes::LocationQuery;
+use super::location_query::LocationQuery;
 use super::states::Regions;
 use crate::core_parts::Core;
 use crate::error::TryError;

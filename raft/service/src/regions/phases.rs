@@ -1,5 +1,5 @@
-//! Takes regions through the phases by which they join and leave (`model::meta::RegionPhase`). The leader of the record
-//! group of all regions does so. A new leader checks everything again.
+//! Takes regions through the phases by which they join and leave (`model::meta::RegionPhase`). The leader of the first
+//! record group of all regions does so. A new leader checks everything again.
 
 use model::time::UnixMillis;
 use std::collections::BTreeMap;
@@ -10,7 +10,10 @@ use bincode::{Decode, Encode};
 use futures::future::try_join_all;
 use model::id::{GroupId, RegionId, SessionId, SessionKey, TenantId};
 use model::meta::records::OF_ALL_REGIONS;
-use model::meta::{LOSS_TIMEOUT, MetaCommand, MetaState, PhaseCommand, RegionPhase, RegionRecord};
+use model::meta::{
+    LOSS_TIMEOUT, MetaCommand, MetaOutcome, MetaState, PhaseCommand, RegionPhase, RegionRecord,
+    tenants,
+};
 use model::placement::{ShardTable, directory_group};
 use model::shard::records::{RecordStep, followed_api_keys};
 use model::shard::{self, Command, SessionEvent, ShardHead};
@@ -31,6 +34,7 @@ use crate::routing::proposer::Proposer;
 use crate::routing::router::Router;
 use crate::routing::router::query::{GroupQuery, Queried};
 use crate::routing::shards::Shard;
+use crate::tenancy::key_follower::FollowedKeysQuery;
 
 /// Timeout for one query.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -170,10 +174,14 @@ impl Phases {
             return Err(TryError::Busy);
         }
         self.until_caught_up(map).await?;
-        self.node
-            .meta()?
-            .change(MetaCommand::ConfirmCopies(changed))
-            .await?;
+        let commands = self
+            .node
+            .scan_meta(move |view| tenants::confirmations(view, changed));
+        for command in commands.await? {
+            if self.node.meta()?.change(command).await? != MetaOutcome::Done {
+                return Err(TryError::Busy);
+            }
+        }
         Ok(())
     }
 
@@ -191,18 +199,32 @@ impl Phases {
             }
             RegionPhase::Founding(_) => self.progress_of_all(map, region).await.map(|_| None)?,
             RegionPhase::Copying | RegionPhase::Syncing => {
-                let last = self.progress(OF_ALL_REGIONS.into()).await?.changes;
+                let groups = map.groups_of_all_regions();
+                let last =
+                    try_join_all(groups.iter().map(|group| self.progress((*group).into()))).await?;
                 self.until_caught_up(map).await?;
                 if phase == RegionPhase::Copying {
                     for other in living_regions(map) {
                         self.spread_erasures(map, other).await?;
                     }
                 }
-                let followed = self
-                    .progress(directory_group(region).into())
-                    .await?
-                    .followed;
-                (followed < last).then_some("it lacks API keys")
+                let directory = directory_group(region);
+                let followed = if groups.len() > 1 {
+                    self.router
+                        .query(directory, FollowedKeysQuery, deadline_in(STEP_TIMEOUT))
+                        .await?
+                } else {
+                    [(
+                        OF_ALL_REGIONS,
+                        self.progress(directory.into()).await?.followed,
+                    )]
+                    .into()
+                };
+                groups
+                    .iter()
+                    .zip(last)
+                    .any(|(group, last)| followed.get(group).copied().unwrap_or(0) < last.changes)
+                    .then_some("it lacks API keys")
             }
             RegionPhase::Leaving | RegionPhase::Removed => self.empty(map, region).await?,
         };
@@ -227,7 +249,11 @@ impl Phases {
         map: &MetaState,
         region: RegionId,
     ) -> Result<Option<&'static str>, TryError> {
-        if let Some(why) = self.node.read_meta(|view| map.keeps_region(view, region))? {
+        let own = map.clone();
+        let keeps = self
+            .node
+            .scan_meta(move |view| own.keeps_region(view, region));
+        if let Some(why) = keeps.await? {
             return Ok(Some(why));
         }
         let state = map.region_state(region);
@@ -368,7 +394,7 @@ pub(crate) struct ProgressQuery;
 pub(crate) struct Progress {
     /// The last change of a shard's feed, or of a record group's API keys.
     changes: u64,
-    /// The last change that a directory has of the record group of all regions.
+    /// The last change that a directory has of the first record group.
     followed: u64,
     is_empty: bool,
 }
@@ -414,7 +440,7 @@ impl GroupQuery for ProgressQuery {
                 .get(&OF_ALL_REGIONS)
                 .copied()
                 .unwrap_or(0),
-            is_empty: is_empty(&at.view)?,
+            is_empty: at.view.long_read(is_empty).await?,
         })
     }
 }

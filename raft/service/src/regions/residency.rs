@@ -218,7 +218,7 @@ fn sessions_living_here(
         return Ok((Vec::new(), None));
     };
     let (mut found, mut last) = (Vec::new(), None);
-    for (key, value) in view.scan(&Key::Session(tenant, from), MAX_MOVES)? {
+    for (key, value) in view.scan_tenant(&Key::Session(tenant, from), MAX_MOVES)? {
         let Key::Session(owner, session) = key else {
             break;
         };

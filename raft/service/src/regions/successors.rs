@@ -81,13 +81,13 @@ impl Successors {
         Ok(
             match self
                 .replication
-                .residency_of(tenant)?
-                .filter(|residency| !residency.allows(found))
+                .copy_rule_of(tenant)?
+                .filter(|rule| !rule.residency.allows(found))
             {
-                Some(residency) => successor(
+                Some(rule) => successor(
                     region,
                     &map.successor_regions(),
-                    &residency.confirmed(),
+                    &rule.confirmed(),
                     |other| map.is_lost(other),
                 ),
                 None => Some(found),
@@ -114,8 +114,8 @@ impl Successors {
             else {
                 return Ok(Some(successor));
             };
-            let residency = self.replication.residency_of(tenant)?;
-            match residency.and_then(|it| lost.successor(successor, &regions, &it)) {
+            let rule = self.replication.copy_rule_of(tenant)?;
+            match rule.and_then(|it| lost.successor(successor, &regions, &it)) {
                 Some(next) => successor = next,
                 None => return Ok(None),
             }

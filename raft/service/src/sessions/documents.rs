@@ -34,6 +34,17 @@ impl Documents {
         session_key: SessionKey,
         live: &Live,
     ) -> Result<Arc<DecryptedDocument>, TryError> {
+        self.open_and_keep_if(view, session_key, live, true).await
+    }
+
+    /// Like [`Self::open`], but a decrypted document enters the cache only with `keeps`.
+    pub(crate) async fn open_and_keep_if(
+        &self,
+        view: &View,
+        session_key: SessionKey,
+        live: &Live,
+        keeps: bool,
+    ) -> Result<Arc<DecryptedDocument>, TryError> {
         if let Some(plain) = self.cache.get(&session_key, live.version) {
             self.node.metrics.cache_hits.increment(1);
             return Ok(plain);
@@ -49,7 +60,9 @@ impl Documents {
         };
         let size = job_size(live.plain_bytes);
         let plain = Arc::new(self.node.worker_threads.run(size, job).await??);
-        self.cache.insert(session_key, live.version, &plain);
+        if keeps {
+            self.cache.insert(session_key, live.version, &plain);
+        }
         Ok(plain)
     }
 

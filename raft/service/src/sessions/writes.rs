@@ -311,6 +311,13 @@ impl Writes {
         let links = self.node.links()?;
         let key = SessionKey::new(request.tenant, request.session);
         let group = self.homes.find_group(&links, key).await?;
+        if let Some(lost) = self.homes.promotions.replaced_region(group, key.tenant) {
+            // The successor comes first: a try in the lost region would leave the write's outcome unknown.
+            let _released = Released::new(permit);
+            if Box::pin(self.homes.search(key, lost, lookup)).await {
+                return Err(TryError::NotReady(NotReadyReason::Unreachable));
+            }
+        }
         let bytes = STORE_TIME_FACTOR * body_bytes(&request.op).max(time.stored);
         let deadline = self.node.try_deadline(time.deadline, bytes);
         match self.router.leader(&links, group, avoid)? {

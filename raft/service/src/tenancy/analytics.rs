@@ -51,7 +51,7 @@ fn analyze(
     let mut analytics = SessionAnalytics::default();
     let mut from = Some(SessionId::from_bytes([0; 16]));
     while let Some(begin) = from {
-        let page = view.scan(&Key::Session(tenant, begin), PAGE_RECORDS)?;
+        let page = view.scan_tenant(&Key::Session(tenant, begin), PAGE_RECORDS)?;
         from = None;
         let whole = page.len() == PAGE_RECORDS;
         for (key, value) in page {

@@ -13,7 +13,6 @@ use model::date::format_date;
 use model::format::Format;
 use model::id::TenantId;
 use model::meta::MetaState;
-use model::meta::records::OF_ALL_REGIONS;
 use model::placement::directory_group;
 use model::shard::{
     AuditEvent, BillingStep, Command, ContactStep, Heartbeat, HeartbeatStep, MajorityContact,
@@ -104,7 +103,11 @@ impl ApiKeys {
         if is_behind.load(Ordering::Relaxed) {
             // The group of a pinned tenant may be in a lost region, and must not stop all other tenants.
             if self.follow_all().await.is_err() {
-                self.follow(OF_ALL_REGIONS).await?;
+                let groups = self
+                    .node
+                    .read_meta(MetaState::load)?
+                    .groups_of_all_regions();
+                self.follow_each(groups).await?;
             }
             is_behind.store(false, Ordering::Relaxed);
         }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 use futures::future::{join_all, try_join_all};
 use model::id::{GroupId, TenantId};
+use model::meta::MetaState;
 use model::placement::directory_group;
 use model::shard::records::{RecordStep, changed_api_keys, followed_api_keys};
 use model::shard::{Command, KeyCommand};
@@ -31,6 +32,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Tenants that are compared at a time.
 const CONCURRENT_TENANTS: usize = 32;
+/// Most tenants in one answer of a record group. Each answer costs a scan of the group's tenants.
+const PAGE_TENANTS: usize = 512;
 /// Most keys in one command.
 const BATCH_KEYS: usize = 256;
 
@@ -118,14 +121,25 @@ impl ApiKeys {
     }
 
     pub(super) async fn follow_all(&self) -> Result<(), TryError> {
-        let groups = self.node.record_groups()?.into_iter();
-        join_all(groups.map(|group| self.follow(group)))
+        let switches = self.node.read_meta(MetaState::load)?.records.switches;
+        self.follow_each(self.node.record_groups()?).await?;
+        // A tenant may have taken its changes to a group that was asked too early, or was not known.
+        let map = self.node.read_meta(MetaState::load)?;
+        if map.records.switches != switches {
+            self.follow_each(map.record_groups_in(self.node.region))
+                .await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn follow_each(&self, groups: Vec<GroupId>) -> Result<(), TryError> {
+        join_all(groups.into_iter().map(|group| self.follow(group)))
             .await
             .into_iter()
             .collect()
     }
 
-    pub(super) async fn follow(&self, group: GroupId) -> Result<(), TryError> {
+    async fn follow(&self, group: GroupId) -> Result<(), TryError> {
         let directory = self.node.directory()?;
         loop {
             let after = self
@@ -145,12 +159,9 @@ impl ApiKeys {
             // A tenant may have left this region, or have been erased.
             let meta = self.node.meta()?;
             tokio::try_join!(meta.barrier(STEP_TIMEOUT), directory.barrier(STEP_TIMEOUT))?;
-            try_join_all(
-                tenants
-                    .into_iter()
-                    .map(|tenant| self.follow_tenant(group, tenant)),
-            )
-            .await?;
+            for some in tenants.chunks(CONCURRENT_TENANTS) {
+                try_join_all(some.iter().map(|tenant| self.follow_tenant(group, *tenant))).await?;
+            }
             let followed = Command::Records(Box::new(RecordStep::Followed(group, last)));
             self.change_key_at(directory.id(), &followed, deadline_in(STEP_TIMEOUT))
                 .await?;
@@ -210,8 +221,35 @@ impl GroupQuery for ChangedKeysQuery {
     type Answer = (Vec<TenantId>, u64);
     type Part = LocalNode;
 
+    async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        let (after, last) = (self.0, model::shard::ShardHead::load(&at.view)?.changes);
+        if last <= after {
+            return Ok((Vec::new(), last));
+        }
+        // An older program compares all tenants of an answer concurrently.
+        let is_upgraded = node.writes_format(model::format::Format::PLAN_COPIES)?;
+        let limit = if is_upgraded {
+            PAGE_TENANTS
+        } else {
+            CONCURRENT_TENANTS
+        };
+        at.view
+            .long_read(move |view| changed_api_keys(view, after, limit))
+            .await
+    }
+}
+
+/// See [`followed_api_keys`]. Since format 16.
+#[derive(Encode, Decode)]
+pub(crate) struct FollowedKeysQuery;
+
+impl GroupQuery for FollowedKeysQuery {
+    const NUMBER: u8 = 95;
+    type Answer = BTreeMap<GroupId, u64>;
+    type Part = LocalNode;
+
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
-        Ok(changed_api_keys(&at.view, self.0, CONCURRENT_TENANTS)?)
+        Ok(followed_api_keys(&at.view)?)
     }
 }
 

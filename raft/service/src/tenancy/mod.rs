@@ -12,6 +12,7 @@
 //! | `keys.rs` | makes, replaces and revokes keys, and tells every node |
 //! | `names/` | names of pinned tenants, which are stored sealed |
 //! | `usage.rs`, `usage_queries.rs` | usage, corrections, audit logs, and grants of daily calls |
+//! | `call_reports.rs` | brings a gateway's call counts to the ledgers |
 //! | `analytics.rs` | statistics of a tenant's sessions |
 //! | `delivery.rs` | brings activations to the ledgers |
 //! | `denials.rs` | brings revocations of keys into the logs |
@@ -20,6 +21,7 @@
 //! | `tenant_store.rs` | takes the calls of the gateway |
 
 pub(crate) mod analytics;
+mod call_reports;
 pub(crate) mod changes;
 mod delivery;
 mod denials;

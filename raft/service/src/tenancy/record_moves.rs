@@ -10,8 +10,9 @@ use bincode::{Decode, Encode};
 use futures::future::{select_ok, try_join_all};
 use futures::stream::FuturesUnordered;
 use model::codec::{self, Blob};
+use model::format::Format;
 use model::id::{GroupId, NodeId, RegionId, SessionId, SessionKey, TenantId};
-use model::meta::records::{RecordCommand, RecordMove, RecordPlace};
+use model::meta::records::{OF_ALL_REGIONS, RecordCommand, RecordMove, RecordPlace};
 use model::meta::{MetaCommand, MetaState};
 use model::service::Refused;
 use model::shard::records::{Custody, MoveAction, Page, Position, RecordStep};
@@ -102,6 +103,32 @@ impl RecordMoves {
                 }
             }
         }
+    }
+
+    /// Runs until the service is closed. The leader of the first record group drives [`model::meta::record_spread`].
+    pub(crate) async fn spread_records(&self) {
+        let mut rounds = Job::SpreadRecords.rounds(&self.node);
+        while rounds.next().await {
+            if let Err(error) = self.spread_next().await {
+                tracing::debug!(%error, "tenants are not spread over record groups yet: it is tried again");
+            }
+        }
+    }
+
+    async fn spread_next(&self) -> Result<(), TryError> {
+        let first = self.node.links()?.directory.local_replica(OF_ALL_REGIONS);
+        if first.is_some_and(|group| group.is_leader())
+            && self.node.writes_format(Format::SPREAD_RECORDS)?
+            && let Some(command) = self
+                .node
+                .read_meta(|view| MetaState::load(view)?.next_spread(view))?
+        {
+            self.node
+                .meta()?
+                .change(MetaCommand::Records(command))
+                .await?;
+        }
+        Ok(())
     }
 
     async fn drive(

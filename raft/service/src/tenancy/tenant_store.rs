@@ -300,9 +300,9 @@ impl Tenancy for TenantStore {
         self.parts.usage.audit_ended(tenant).await.map_err(fail)
     }
 
-    async fn report(&self, report: Report) -> Result<(), Failure> {
+    async fn report(&self, reports: Vec<Report>) -> Vec<Report> {
         self.parts.heartbeats.note_calls();
-        self.parts.usage.report(report).await.map_err(fail)
+        self.parts.usage.report(reports).await
     }
 
     async fn daily_calls(

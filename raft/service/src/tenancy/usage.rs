@@ -12,7 +12,7 @@ use model::id::{RegionId, TenantId};
 use model::meta::history;
 use model::shard::{
     AuditEvent, AuditRecord, CallCounts, CallRequest, CallsByRegion, Command, LedgerHead,
-    LedgerRecord, Outcome, RecordSources, RefusedEvent, Rejection, Report,
+    LedgerRecord, Outcome, RecordSources, RefusedEvent, Rejection,
 };
 use model::tenant::DayUsage;
 use model::tenant::analytics::SessionAnalytics;
@@ -33,6 +33,7 @@ use crate::core_parts::Core;
 use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
 use crate::regions::homes::Homes;
+use crate::regions::states::Regions;
 use crate::routing::proposer::Proposer;
 use crate::routing::retry::with_present_tables;
 use crate::routing::router::Router;
@@ -46,6 +47,7 @@ const MAX_RECORDS: usize = 1000;
 pub(crate) struct Usage {
     pub(super) node: Arc<LocalNode>,
     pub(super) router: Arc<Router>,
+    pub(super) regions: Arc<Regions>,
     pub(super) homes: Arc<Homes>,
     pub(super) activations: Arc<Activations>,
     pub(super) proposer: Arc<Proposer>,
@@ -61,6 +63,7 @@ impl Usage {
         Self {
             node: Arc::clone(&core.node),
             router: Arc::clone(&core.router),
+            regions: Arc::clone(&core.regions),
             homes: Arc::clone(&core.homes),
             activations: Arc::clone(&core.activations),
             proposer: Arc::clone(&core.proposer),
@@ -255,15 +258,6 @@ impl Usage {
         }
         let query = AuditRemovedQuery(tenant);
         self.query_ledger(tenant, query).await
-    }
-
-    pub(crate) async fn report(&self, report: Report) -> Result<(), TryError> {
-        let report = report.in_region(self.node.region);
-        let (ledger, _) = self.ledgers.ledger_and_shards(report.tenant)?;
-        let deadline = Instant::now() + CHANGE_TIMEOUT;
-        self.proposer
-            .propose_accepted(ledger, Command::ReportCalls(report), deadline)
-            .await
     }
 
     /// See [`model::tenant::service::Tenancy::daily_calls`].

@@ -34,9 +34,16 @@ pub const EU: RegionId = RegionId::FIRST;
 pub const US: RegionId = RegionId::new(1).expect("a small number");
 /// The region `ap`: the successor of `us`.
 pub const AP: RegionId = RegionId::new(2).expect("a small number");
+/// The fourth region, in a cluster of five.
+pub const SA: RegionId = RegionId::new(3).expect("a small number");
+/// The fifth region.
+pub const AF: RegionId = RegionId::new(4).expect("a small number");
 
+/// The regions that every cluster has. They have the voters.
 pub(super) const REGIONS: [RegionId; 3] = [EU, US, AP];
-pub(super) const NAMES: [&str; 3] = ["eu", "us", "ap"];
+/// The regions of the largest cluster.
+pub const FIVE_REGIONS: [RegionId; 5] = [EU, US, AP, SA, AF];
+const NAMES: [&str; 5] = ["eu", "us", "ap", "sa", "af"];
 /// Shards of each region.
 pub(super) const SHARDS: u16 = 3;
 /// From the start of a process until it serves.
@@ -48,7 +55,7 @@ pub(super) fn peer_of(region: RegionId) -> NodeId {
 }
 
 pub(super) fn region_of(node: NodeId) -> Option<RegionId> {
-    let mut regions = REGIONS.into_iter();
+    let mut regions = FIVE_REGIONS.into_iter();
     regions.find(|it| [node_of(*it), peer_of(*it)].contains(&node))
 }
 
@@ -65,6 +72,7 @@ pub(super) struct Node {
 
 /// What all nodes share: the links between them, and the contents of their disks.
 pub(super) struct Cluster {
+    pub(super) regions: &'static [RegionId],
     pub(super) links: Arc<Links>,
     pub(super) meta: FakeMetaGroup,
     pub(super) records: FakeRecordGroups,
@@ -176,7 +184,7 @@ impl Topology for Handle {
             is_edge: false,
             reachable: self.cluster.links.are_connected(self.region, region),
         };
-        REGIONS.map(edge).to_vec()
+        self.cluster.regions.iter().copied().map(edge).collect()
     }
 
     fn unled_shards(&self) -> Vec<GroupId> {
@@ -199,7 +207,7 @@ impl Topology for Handle {
     }
 
     fn nodes(&self) -> Vec<NodeId> {
-        REGIONS.map(node_of).to_vec()
+        self.cluster.regions.iter().copied().map(node_of).collect()
     }
 
     fn nodes_of(&self, region: RegionId) -> Vec<NodeId> {

@@ -14,7 +14,7 @@ struct State {
 
 /// Whether a fake process runs.
 #[derive(Default)]
-pub(super) struct PauseGate(Mutex<State>);
+pub(crate) struct PauseGate(Mutex<State>);
 
 impl PauseGate {
     /// Runs a future, except while the process is paused.
@@ -32,11 +32,11 @@ impl PauseGate {
         .await
     }
 
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.0.lock().is_closed = true;
     }
 
-    pub(super) fn open(&self) {
+    pub(crate) fn open(&self) {
         let mut state = self.0.lock();
         state.is_closed = false;
         state.waiting.drain(..).for_each(Waker::wake);

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::FakeClock;
+use super::gate::PauseGate;
 use crate::Service;
 use crate::node::view::View;
 use crate::routing::proposer::is_choice;
@@ -79,6 +80,8 @@ pub struct FakeGroup {
     id: GroupId,
     clock: Arc<FakeClock>,
     state: Mutex<GroupState>,
+    /// Holds the commands of a takeover that promote several sessions.
+    pub(crate) promotion_gate: PauseGate,
 }
 
 impl FakeGroup {
@@ -110,6 +113,7 @@ impl FakeGroup {
             id,
             clock,
             state: Mutex::new(state),
+            promotion_gate: PauseGate::default(),
         }
     }
 
@@ -336,6 +340,12 @@ impl ShardGroup for Handle {
 
     async fn propose(&self, command: Command, deadline: Instant) -> Result<Outcome, ProposeError> {
         tokio::task::yield_now().await;
+        if let Command::Replicate(shard::ReplicationStep::Failover(step)) = &command
+            && let shard::FailoverStep::Promote { sessions, .. } = &**step
+            && sessions.len() > 1
+        {
+            self.group.promotion_gate.run(async {}).await;
+        }
         if self.is_leader() {
             self.round_trip().await;
         }

@@ -33,7 +33,8 @@ pub(super) fn round_trip(one: RegionId, other: RegionId) -> Duration {
         (EU, US) => 80,
         (US, AP) => 150,
         (EU, AP) => 220,
-        _ => 0,
+        _ if one == other => 0,
+        _ => 100,
     })
 }
 

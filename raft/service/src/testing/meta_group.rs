@@ -79,6 +79,7 @@ impl FakeMetaGroup {
     pub(super) fn new(
         clock: Arc<FakeClock>,
         links: Arc<Links>,
+        regions: &[RegionId],
         format: Format,
         commands: impl Iterator<Item = MetaCommand>,
     ) -> Self {
@@ -98,8 +99,8 @@ impl FakeMetaGroup {
         }
         let mut state = voters.state.lock();
         let all = state.log.len();
-        for region in REGIONS {
-            state.apply(region, all);
+        for region in regions {
+            state.apply(*region, all);
         }
         drop(state);
         voters
@@ -107,7 +108,8 @@ impl FakeMetaGroup {
 
     /// Changes links or nodes, and then the leader: the region that reaches most voters leads, if these are a majority.
     pub(super) fn change_links(&self, change: impl FnOnce(&Links)) {
-        for region in REGIONS {
+        let regions: Vec<_> = self.state.lock().replicas.keys().copied().collect();
+        for region in regions {
             // What has arrived before the change stays there.
             self.view(region);
         }

@@ -26,7 +26,7 @@ mod regions;
 pub(crate) mod requests;
 mod splits;
 
-pub use cluster::{AP, EU, US};
+pub use cluster::{AF, AP, EU, FIVE_REGIONS, SA, US};
 pub use group::{FakeGroup, Fault};
 pub use key_scanner::KeyScanner;
 pub use region::{CallFault, FakeRegion};

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::cluster::{
-    BOOT, Cluster, EU, Handle, Node, REGIONS, SHARDS, name_of, peer_of, region_of,
+    BOOT, Cluster, EU, FIVE_REGIONS, Handle, Node, REGIONS, SHARDS, name_of, peer_of, region_of,
 };
 use super::gate::PauseGate;
 use super::links::Links;
@@ -52,7 +52,9 @@ impl FakeRegions {
     /// Outside of a runtime.
     #[must_use]
     pub fn new(clock_rates: [f64; 3]) -> Self {
-        Self::with_nodes(clock_rates, Format::NEWEST, |region| vec![node_of(region)])
+        Self::with_nodes(&REGIONS, clock_rates, Format::NEWEST, |region| {
+            vec![node_of(region)]
+        })
     }
 
     /// The same with a second node in each region, which has all replicas and leads nothing.
@@ -61,7 +63,7 @@ impl FakeRegions {
     /// Outside of a runtime.
     #[must_use]
     pub fn with_peers() -> Self {
-        Self::with_nodes([1.0; 3], Format::NEWEST, |region| {
+        Self::with_nodes(&REGIONS, [1.0; 3], Format::NEWEST, |region| {
             vec![node_of(region), peer_of(region)]
         })
     }
@@ -69,7 +71,7 @@ impl FakeRegions {
     /// Regions that write format 14 until [`Self::upgrade`].
     #[must_use]
     pub fn before_upgrade() -> Self {
-        Self::with_nodes([1.0; 3], Format::LEDGER_EVENTS, |region| {
+        Self::with_nodes(&REGIONS, [1.0; 3], Format::LEDGER_EVENTS, |region| {
             vec![node_of(region)]
         })
     }
@@ -82,16 +84,25 @@ impl FakeRegions {
     /// Regions that write this format until [`Self::upgrade`].
     #[must_use]
     pub fn writing(format: Format) -> Self {
-        Self::with_nodes([1.0; 3], format, |region| vec![node_of(region)])
+        Self::with_nodes(&REGIONS, [1.0; 3], format, |region| vec![node_of(region)])
+    }
+
+    /// Five regions. The first three have the voters of the meta group.
+    #[must_use]
+    pub fn five() -> Self {
+        Self::with_nodes(&FIVE_REGIONS, [1.0; 3], Format::NEWEST, |region| {
+            vec![node_of(region)]
+        })
     }
 
     fn with_nodes(
+        all: &'static [RegionId],
         clock_rates: [f64; 3],
         format: Format,
         nodes_of: impl Fn(RegionId) -> Vec<NodeId>,
     ) -> Self {
         let (clock, links) = (Arc::new(FakeClock::running()), Arc::new(Links::default()));
-        let groups = REGIONS.into_iter().flat_map(|region| {
+        let groups = all.iter().copied().flat_map(|region| {
             let nodes = nodes_of(region);
             let clock = &clock;
             placement::all_groups(region, SHARDS).map(move |id| {
@@ -101,7 +112,7 @@ impl FakeRegions {
                 (id, Arc::new(group))
             })
         });
-        let made = REGIONS.into_iter().map(|region| {
+        let made = all.iter().copied().map(|region| {
             let nodes = vec![(node_of(region), NodeAddress::default())];
             let (name, shards) = (name_of(region), SHARDS);
             let record = RegionRecord::new(name, shards);
@@ -129,9 +140,11 @@ impl FakeRegions {
             shards: Arc::new(FakeShards::new(SHARDS, groups.clone())),
             groups,
             records: FakeRecordGroups::new(Arc::clone(&clock), Arc::clone(&links)),
-            meta: FakeMetaGroup::new(Arc::clone(&clock), Arc::clone(&links), format, made),
-            nodes: REGIONS
-                .into_iter()
+            meta: FakeMetaGroup::new(Arc::clone(&clock), Arc::clone(&links), all, format, made),
+            regions: all,
+            nodes: all
+                .iter()
+                .copied()
                 .flat_map(&nodes_of)
                 .map(|node| (node, Mutex::default()))
                 .collect(),
@@ -144,7 +157,7 @@ impl FakeRegions {
             clock_rates,
             master_keys: Mutex::default(),
         };
-        let all = REGIONS.into_iter().flat_map(nodes_of);
+        let all = all.iter().copied().flat_map(nodes_of);
         all.for_each(|node| regions.run(node));
         regions
     }
@@ -152,7 +165,11 @@ impl FakeRegions {
     fn run(&self, node: NodeId) {
         let region = region_of(node).expect("each node is of a region");
         let config = ServiceConfig {
-            clock_rate: self.clock_rates[usize::from(region.get())],
+            clock_rate: self
+                .clock_rates
+                .get(usize::from(region.get()))
+                .copied()
+                .unwrap_or(1.0),
             ..self.config.clone()
         };
         let keys = self.read_master_keys(region);
@@ -271,10 +288,13 @@ impl FakeRegions {
 
     /// Takes the majority from a region's first shard, or gives it back.
     pub fn set_first_shard_alive(&self, region: RegionId, is_alive: bool) {
-        let first = model::id::GroupId::Shard(region, model::id::ShardId(0));
-        if let Some(group) = self.cluster.shards.group(first) {
-            group.lead(is_alive.then_some(node_of(region)));
-        }
+        self.first_shard(region)
+            .lead(is_alive.then_some(node_of(region)));
+    }
+
+    /// A region's first shard.
+    pub(crate) fn first_shard(&self, region: RegionId) -> &FakeGroup {
+        &self.cluster.groups[&model::id::GroupId::Shard(region, model::id::ShardId(0))]
     }
 
     fn end(&self, node: NodeId) {
@@ -367,6 +387,8 @@ impl FakeRegions {
 impl Drop for FakeRegions {
     fn drop(&mut self) {
         // The nodes refer to each other, and would never be dropped.
-        REGIONS.into_iter().for_each(|region| self.kill(region));
+        for region in self.cluster.regions {
+            self.kill(*region);
+        }
     }
 }

@@ -41,6 +41,20 @@ async fn a_known_version_is_answered_without_a_document() {
 }
 
 #[tokio::test]
+async fn a_follower_keeps_no_document_beside_a_cached_response() {
+    let region = region(2, 2);
+    let session = create_session(&region, "{}").await;
+    let key = model::id::SessionKey::new(TENANT, session);
+    for is_cached_load in [true, false] {
+        let mut request = read_request(session);
+        *request.is_cached_load = is_cached_load;
+        region.read(2, request).await.unwrap();
+        let kept = region.service(2).parts.core.documents.cache.bytes_of(&key);
+        assert_eq!(kept.is_none(), is_cached_load);
+    }
+}
+
+#[tokio::test]
 async fn sessions_of_other_tenants_and_unknown_ids_are_not_found() {
     let region = region(1, 1);
     let session = create_session(&region, "{}").await;

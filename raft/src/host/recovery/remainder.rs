@@ -8,7 +8,6 @@ use std::io;
 
 use model::format::Format;
 use model::id::{GroupId, NodeId, RegionId};
-use model::meta::records::OF_ALL_REGIONS;
 use model::meta::{DataLoss, MetaCommand, MetaEntry, MetaState, NodeRole, RegionCommand};
 
 use super::{RecoveryError, RecoveryReport, ReplicaReport, Survivor};
@@ -30,7 +29,8 @@ pub(super) fn regions_without(meta: &MetaState, nodes: &BTreeSet<NodeId>) -> BTr
 pub(super) fn remaining_groups(meta: &MetaState, lost: &BTreeSet<RegionId>) -> Vec<GroupId> {
     let remains = |group: &GroupId| {
         let voting = meta.voting_regions(*group);
-        [GroupId::Meta, OF_ALL_REGIONS].contains(group)
+        *group == GroupId::Meta
+            || meta.groups_of_all_regions().contains(group)
             || voting.is_empty()
             || voting.iter().any(|region| !lost.contains(region))
     };

@@ -50,7 +50,7 @@ pub use export::{
 };
 pub use import::{Form, check_login, import, import_for, import_usual_state};
 pub use imported::{Imported, Storage};
-pub use omissions::has_only_expired_cookies;
+pub use omissions::{CookiesEnd, has_only_expired_cookies};
 pub use sniff::is_plain_psp;
 
 use super::error::DocumentError;

@@ -17,26 +17,48 @@ use super::warnings::Warnings;
 
 const SESSION_STORAGE: &str = "sessionStorage";
 
-/// Whether the document has cookies, and all have expired at `now`. It reads them only up to the first valid one.
+/// Whether the document has cookies, and all have expired at `now`.
 #[must_use]
 pub fn has_only_expired_cookies(sections: &Sections, now: UnixMillis) -> bool {
-    let summary = sections.summary();
-    if summary.cookie_count == 0 || summary.login_expires.is_some_and(|end| end > now) {
-        return false;
-    }
-    let cookies = sections.text(Field::Cookies).unwrap_or_default();
-    cookies.starts_with(b"[") && have_all_expired(cookies, seconds(now)).unwrap_or(false)
+    CookiesEnd::before(sections, now).is_over(now)
 }
 
-fn have_all_expired(cookies: &[u8], now: f64) -> Result<bool, DocumentError> {
+/// When the last cookie of a document expires, if that is soon enough to matter.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CookiesEnd(Option<f64>);
+
+impl CookiesEnd {
+    /// The end, for times up to `horizon`. It reads the cookies only up to the first one that is valid then.
+    #[must_use]
+    pub fn before(sections: &Sections, horizon: UnixMillis) -> Self {
+        let summary = sections.summary();
+        if summary.cookie_count == 0 || summary.login_expires.is_some_and(|end| end > horizon) {
+            return Self(None);
+        }
+        let cookies = sections.text(Field::Cookies);
+        let list = cookies.filter(|cookies| cookies.starts_with(b"["));
+        Self(list.and_then(|list| last_expiry(list, horizon).ok()?))
+    }
+
+    /// Whether the document has cookies, and all have expired at `now`.
+    #[must_use]
+    pub fn is_over(self, now: UnixMillis) -> bool {
+        self.0.is_some_and(|end| end <= seconds(now))
+    }
+}
+
+/// In seconds. `None` if a cookie is still valid at `horizon`.
+fn last_expiry(cookies: &[u8], horizon: UnixMillis) -> Result<Option<f64>, DocumentError> {
     let mut reader = Reader::for_checked_text(cookies, "");
+    let (mut last, horizon) = (f64::MIN, seconds(horizon));
     reader.enter_array()?;
     while reader.next_item()? {
-        if read_expiry_seconds(&mut reader)?.is_none_or(|end| end > now) {
-            return Ok(false);
+        match read_expiry_seconds(&mut reader)? {
+            Some(end) if end <= horizon => last = last.max(end),
+            _ => return Ok(None),
         }
     }
-    Ok(true)
+    Ok(Some(last))
 }
 
 /// Warns of the storage that a form with cookies alone leaves out.

@@ -133,6 +133,16 @@ pub enum MetaCommand {
     Split(RegionId, super::SplitCommand),
     /// Records or resolves a loss of data. Since [`Format::RECORDED_LOSSES`].
     DataLoss(super::DataLossCommand),
+    /// Notes that the regions have the copies which some changes ask for. Since [`Format::PLAN_COPIES`], it replaces
+    /// [`Self::ConfirmCopies`], which reads all tenants.
+    ConfirmCopiesOf {
+        /// The time of the last of these changes.
+        time: UnixMillis,
+        /// Tenants that no longer need their former regions.
+        tenants: Vec<TenantId>,
+        /// Whether no other such tenants are left.
+        is_last: bool,
+    },
 }
 
 impl MetaCommand {
@@ -158,9 +168,11 @@ impl MetaCommand {
             | Self::Undrain { .. }
             | Self::AddSharedToken { .. } => Format::TARGETS,
             Self::SetRegionReplicas { .. } => Format::REGION_SETTINGS,
+            Self::Records(super::records::RecordCommand::Spread { .. }) => Format::SPREAD_RECORDS,
             Self::ConfirmCopies(_) | Self::AddOutages(..) | Self::Records(_) | Self::Phase(_) => {
                 Format::RECORD_GROUPS
             }
+            Self::ConfirmCopiesOf { .. } => Format::PLAN_COPIES,
             Self::DataLoss(_) => Format::RECORDED_LOSSES,
             Self::Split(..) => Format::SPLITS,
             Self::SetBackupSchedule(_) => Format::BACKUP_SERVICE,

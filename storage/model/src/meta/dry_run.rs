@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{MetaState, TenantCommand, tenants};
 use crate::format::Format;
-use crate::state::{Key, StateError, StateRead, StateWrite};
+use crate::state::{Extent, Key, StateError, StateRead, StateWrite};
 
 /// A state that ignores writes. That is enough for a single command, which does not read what it wrote.
 struct DryRun<'a, S>(&'a S);
@@ -17,8 +17,13 @@ impl<S: StateRead> StateRead for DryRun<'_, S> {
         self.0.get(key)
     }
 
-    fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
-        self.0.scan(from, limit)
+    fn scan_within(
+        &self,
+        extent: Extent,
+        from: &Key,
+        limit: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError> {
+        self.0.scan_within(extent, from, limit)
     }
 }
 

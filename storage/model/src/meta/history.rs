@@ -101,6 +101,25 @@ pub fn copies_changed(state: &impl StateRead, tenant: TenantId) -> Result<UnixMi
     Ok(*TenantHistory::load(state, tenant)?.copies_changed)
 }
 
+/// [`copies_changed`] of all tenants that have a history.
+pub(super) fn copies_changes(
+    state: &impl StateRead,
+) -> Result<BTreeMap<TenantId, UnixMillis>, StateError> {
+    let (mut changes, mut next) = (BTreeMap::new(), Some(0));
+    while let Some(from) = next.take() {
+        for (key, value) in state.scan(&Key::TenantHistory(TenantId(from)), 1024)? {
+            if let Key::TenantHistory(tenant) = key {
+                changes.insert(
+                    tenant,
+                    *codec::decode::<TenantHistory>(&value)?.copies_changed,
+                );
+                next = tenant.0.checked_add(1);
+            }
+        }
+    }
+    Ok(changes)
+}
+
 pub(super) fn note_copies_changed(
     state: &mut impl StateWrite,
     meta: &mut MetaState,

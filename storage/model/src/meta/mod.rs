@@ -14,6 +14,9 @@ mod dry_run;
 pub mod history;
 pub mod outages;
 mod probation;
+pub mod record_spread;
+#[cfg(test)]
+mod record_spread_tests;
 pub mod records;
 mod region_phases;
 mod region_removal;
@@ -309,7 +312,12 @@ impl MetaState {
             MetaCommand::UseMasterKey(key) => self.use_master_key(*key),
             MetaCommand::Region(command) => self.change_region_in(state.format(), *command),
             MetaCommand::Records(command) => self.advance_records(state, command)?,
-            MetaCommand::ConfirmCopies(time) => self.confirm_copies(state, *time)?,
+            MetaCommand::ConfirmCopies(time) => self.confirm_all_copies(state, *time)?,
+            MetaCommand::ConfirmCopiesOf {
+                time,
+                tenants,
+                is_last,
+            } => self.confirm_copies(state, *time, tenants, *is_last)?,
             MetaCommand::AddOutages(month, new) => outages::add(state, *month, new)?,
             MetaCommand::Phase(command) => self.change_phase(state, command)?,
             MetaCommand::DataLoss(command) => Ok(self.change_data_losses(*command)),

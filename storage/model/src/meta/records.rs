@@ -1,13 +1,16 @@
 //! Record groups, and which one has a tenant's own records. Since format 15; `docs/design/records.md` has the design.
 //!
-//! A cluster of several regions has one record group for each set of regions that tenants may use. `apply` makes a group
+//! A cluster of several regions has a record group for each set of regions that tenants may use. `apply` makes a group
 //! when a tenant first needs it, and begins a move whenever a tenant's records are elsewhere. A tenant without a
-//! [`RecordPlace`] has its records in the shards and the directory of its ledger region.
+//! [`RecordPlace`] has its records in the shards and the directory of its ledger region. `record_spread.rs` adds groups as
+//! tenants grow.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bincode::{Decode, Encode};
 
+use super::record_spread::Spread;
 use super::{Applied, MetaOutcome, MetaState, tenants};
 use crate::format::Format;
 use crate::id::{GroupId, NodeId, RegionId, TenantId};
@@ -17,10 +20,10 @@ use crate::tenant::Residency;
 use crate::time::UnixMillis;
 use crate::{codec, placement, tagged_fields};
 
-/// The record group of the tenants that may use all regions. It is made first.
+/// The first record group of the tenants that may use all regions. It is made before all others.
 pub const OF_ALL_REGIONS: GroupId = GroupId::Records(0);
-/// Most record groups of a cluster.
-const MAX_GROUPS: u16 = 256;
+/// Most sets of regions with record groups.
+pub(super) const MAX_REGION_SETS: u16 = 256;
 
 /// The record groups of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,9 +40,11 @@ pub struct RecordGroups {
     pub copies_changed: UnixMillis,
     /// The last of these times after which all sessions of tenants with `geo-sync` were seen to have their copies.
     pub copies_confirmed: Option<UnixMillis>,
+    /// How full the groups are. `None` in a small cluster. Since format 16.
+    pub spread: Option<Spread>,
 }
 
-tagged_fields!(RecordGroups { 1: regions, 2: founders, 3: switches } optional { 4: regions_changed, 5: copies_changed, 6: copies_confirmed });
+tagged_fields!(RecordGroups { 1: regions, 2: founders, 3: switches } optional { 4: regions_changed, 5: copies_changed, 6: copies_confirmed, 9: spread });
 
 /// Where a tenant's own records are.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,6 +79,11 @@ pub enum RecordCommand {
     Switch(RecordMove),
     /// The old groups have deleted them, with these erasures.
     Finish(RecordMove, BTreeMap<GroupId, u64>),
+    /// Counts the next tenants, and begins to move those for which their group has no room. Since format 16.
+    Spread {
+        /// Tenants of a full group. The first such command sets it for good.
+        capacity: u32,
+    },
 }
 
 impl RecordPlace {
@@ -228,15 +238,18 @@ impl MetaState {
     /// The group for a tenant, which is made if it is missing. `None` if there are too many.
     fn record_group_for(&mut self, residency: &Residency, format: Format) -> Option<GroupId> {
         let regions = regions_for(residency);
-        if let Some((group, _)) = self
-            .records
-            .regions
-            .iter()
-            .find(|(_, own)| **own == regions)
-        {
-            return Some(*group);
-        }
-        let group = (0..MAX_GROUPS)
+        self.group_to_fill(&regions)
+            .or_else(|| self.found_record_group(0..MAX_REGION_SETS, regions, format))
+    }
+
+    /// Makes a group with the first of these numbers that was never used, if there is one.
+    pub(super) fn found_record_group(
+        &mut self,
+        numbers: Range<u16>,
+        regions: Vec<RegionId>,
+        format: Format,
+    ) -> Option<GroupId> {
+        let group = numbers
             .map(GroupId::Records)
             .find(|group| !self.records.founders.contains_key(group))?;
         self.records.regions.insert(group, regions);
@@ -271,6 +284,7 @@ impl MetaState {
                 erasures: BTreeMap::new(),
             };
             state.put(Key::RecordPlace(tenant), codec::encode(&place));
+            self.count_tenant(tenant, &[], group, state.format());
         }
     }
 
@@ -290,6 +304,10 @@ impl MetaState {
             ));
         };
         let (moves, from) = if let Some(place) = RecordPlace::load(state, tenant)? {
+            let regions = &self.records.regions;
+            if self.records.spread.is_some() && regions.get(&place.group) == regions.get(&to) {
+                return Ok(Ok(()));
+            }
             (place.moves, vec![place.group])
         } else {
             let region = residency.ledger_region;
@@ -300,6 +318,7 @@ impl MetaState {
             (0, placement::all_groups(region, shards).collect())
         };
         if from != [to] && RecordMove::load(state, tenant)?.is_none() {
+            self.count_tenant(tenant, &from, to, state.format());
             let number = moves.saturating_add(1);
             state.put(
                 Key::RecordMove(tenant),
@@ -319,7 +338,13 @@ impl MetaState {
         state: &mut impl StateWrite,
         command: &RecordCommand,
     ) -> Result<Applied, StateError> {
-        let (RecordCommand::Switch(moving) | RecordCommand::Finish(moving, _)) = command;
+        let moving = match command {
+            RecordCommand::Switch(moving) | RecordCommand::Finish(moving, _) => moving,
+            RecordCommand::Spread { capacity } => {
+                self.spread_records(state, *capacity)?;
+                return Ok(Ok(MetaOutcome::Done));
+            }
+        };
         let tenant = moving.tenant;
         if RecordMove::load(state, tenant)?.as_ref() != Some(moving) {
             return Ok(Ok(MetaOutcome::Done));
@@ -327,14 +352,11 @@ impl MetaState {
         let mut erasures = RecordPlace::load(state, tenant)?
             .map(|place| place.erasures)
             .unwrap_or_default();
-        match command {
-            RecordCommand::Switch(_) => {
-                self.records.switches = self.records.switches.saturating_add(1);
-            }
-            RecordCommand::Finish(_, more) => {
-                erasures.extend(more);
-                state.delete(Key::RecordMove(tenant));
-            }
+        if let RecordCommand::Finish(_, more) = command {
+            erasures.extend(more);
+            state.delete(Key::RecordMove(tenant));
+        } else {
+            self.records.switches = self.records.switches.saturating_add(1);
         }
         let place = RecordPlace {
             group: moving.to,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::records::{OF_ALL_REGIONS, RecordCommand, RecordMove, RecordPlace, begin_anew};
+use super::records::{RecordCommand, RecordMove, RecordPlace, begin_anew};
 use super::{MetaState, RegionPhase, history, tenants};
 use crate::id::{GroupId, NodeId, RegionId, TenantId};
 use crate::state::{Key, StateError, StateRead, StateWrite};
@@ -125,6 +125,7 @@ impl MetaState {
         self.region_states.entry(region).or_default().evacuated = true;
         self.finish_stranded_move(state, TenantId::OPERATOR, region)?;
         for mut tenant in all {
+            self.make_up_copies(state, &mut tenant, region)?;
             let (id, is_stranded) = (
                 tenant.id,
                 self.has_stranded_records(state, &tenant, region)?,
@@ -256,7 +257,9 @@ impl MetaState {
     /// Whether a group ends with the removal of a region.
     fn ends_with(&self, group: GroupId, region: RegionId) -> bool {
         self.regions_of(group) == [region]
-            || (group.is_records() && group != OF_ALL_REGIONS && self.is_stranded(group, region))
+            || (group.is_records()
+                && self.is_stranded(group, region)
+                && !self.groups_of_all_regions().contains(&group))
     }
 
     fn drop_group(&mut self, state: &mut impl StateWrite, group: GroupId) {
@@ -297,9 +300,9 @@ impl MetaState {
             } else if losses.any(|lost| !lost.lost_before.contains(&region)) {
                 Some("it may have taken over from another region that is lost")
             } else if !self.is_lost(region)
-                && tenants::all(state)?.iter().any(|tenant| {
-                    tenant.residency.former.is_some() && tenant.residency.has_all_copies(region)
-                })
+                && tenants::all(state)?
+                    .iter()
+                    .any(|tenant| self.needs_copies_in(tenant, region))
             {
                 Some("it has copies that a tenant's new regions still lack")
             } else {

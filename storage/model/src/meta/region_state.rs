@@ -20,7 +20,7 @@ use super::RegionPhase;
 use super::{MetaOutcome, MetaState};
 use crate::id::{RegionId, ShardId};
 use crate::tagged::Added;
-use crate::tenant::Residency;
+use crate::tenant::CopyRule;
 use crate::tenant::replication::successor;
 use crate::time::UnixMillis;
 
@@ -128,11 +128,9 @@ impl Loss {
         &self,
         region: RegionId,
         regions: &[RegionId],
-        residency: &Residency,
+        rule: &CopyRule,
     ) -> Option<RegionId> {
-        successor(region, regions, residency, |it| {
-            self.lost_before.contains(&it)
-        })
+        successor(region, regions, rule, |it| self.lost_before.contains(&it))
     }
 }
 
@@ -268,6 +266,7 @@ impl MetaState {
 mod tests {
     use super::*;
     use crate::meta::RegionRecord;
+    use crate::tenant::Residency;
 
     fn region(number: u16) -> RegionId {
         RegionId::new(number).expect("in range")
@@ -337,10 +336,14 @@ mod tests {
         assert!(meta.change_region(lose(3)).is_err());
         let all = [1, 2, 3].map(region);
         let residency = Residency::new(&[], |_| true, region(1)).expect("fits");
+        let rule = CopyRule {
+            residency,
+            count: None,
+        };
         let loss = meta.region_state(region(1)).lost.expect("it is lost");
-        assert_eq!(loss.successor(region(1), &all, &residency), Some(region(3)));
+        assert_eq!(loss.successor(region(1), &all, &rule), Some(region(3)));
         let loss = meta.region_state(region(2)).lost.expect("it is lost");
-        assert_eq!(loss.successor(region(2), &all, &residency), Some(region(3)));
+        assert_eq!(loss.successor(region(2), &all, &rule), Some(region(3)));
         for shard in [0, 1].map(ShardId) {
             let joined = meta
                 .region_state(region(1))

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use bincode::{Decode, Encode};
 
-use super::records::RecordMove;
 use super::{Applied, GroupTarget, MetaOutcome, MetaState, RegionRecord};
-use crate::id::{GroupId, RegionId, ShardId, TenantId};
+use crate::id::{GroupId, RegionId, ShardId};
 use crate::placement::{MAX_SHARDS, ShardTable, Split};
 use crate::state::{Key, StateError, StateRead, StateWrite};
 use crate::tagged::Added;
@@ -122,7 +121,7 @@ impl MetaState {
             .any(|region| self.phase(*region).is_some())
         {
             Some("a region joins or leaves the cluster")
-        } else if !RecordMove::page(state, TenantId(0), 1)?.is_empty() {
+        } else if self.moves_delay_splits(state)? {
             Some("tenants' own records are moving")
         } else {
             None

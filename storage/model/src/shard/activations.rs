@@ -12,7 +12,7 @@ use crate::codec;
 use crate::id::{SessionId, SessionKey, TenantId};
 use crate::shard::record::Record;
 use crate::shard::{Outcome, Rejection, activation_rights, replication};
-use crate::state::{Key, StateError, StateRead, StateWrite};
+use crate::state::{Extent, Key, StateError, StateRead, StateWrite};
 use crate::time::UnixMillis;
 
 /// A session was active in a month.
@@ -94,7 +94,8 @@ pub fn unbooked_activations(
     );
     let more = usize::from(after.is_some());
     let mut rows = Vec::new();
-    for (key, value) in state.scan(&from, limit.saturating_add(more))? {
+    let extent = of.map_or(Extent::Kind, |_| Extent::Tenant);
+    for (key, value) in state.scan_within(extent, &from, limit.saturating_add(more))? {
         let Key::UnbookedActivation(tenant, session, month) = key else {
             break;
         };

@@ -24,6 +24,8 @@ impl Command {
             Self::Records(step) => {
                 if let RecordStep::Move(tenant, _, MoveAction::Open(_)) = **step {
                     tenants.insert(tenant);
+                } else if let RecordStep::ReportCalls(reports) = &**step {
+                    tenants.extend(reports.iter().map(|report| report.tenant));
                 }
             }
             _ => {}

@@ -172,8 +172,17 @@ pub fn due_alerts(
     };
     let first = Key::AlertDue(tenant, wanted, UnixMillis(0), SessionId::FIRST);
     // Most calls find nothing, and read one row.
-    if state.scan(&first, 1)?.first().and_then(due).is_none() {
+    if state
+        .scan_tenant(&first, 1)?
+        .first()
+        .and_then(due)
+        .is_none()
+    {
         return Ok(Vec::new());
     }
-    Ok(state.scan(&first, limit)?.iter().map_while(due).collect())
+    Ok(state
+        .scan_tenant(&first, limit)?
+        .iter()
+        .map_while(due)
+        .collect())
 }

@@ -124,10 +124,7 @@ pub fn audit_records(
     limit: usize,
 ) -> Result<Vec<AuditRecord>, StateError> {
     let mut records = Vec::new();
-    for (key, value) in state.scan(&Key::Audit(tenant, after.saturating_add(1)), limit)? {
-        if !matches!(key, Key::Audit(owner, _) if owner == tenant) {
-            break;
-        }
+    for (_, value) in state.scan_tenant(&Key::Audit(tenant, after.saturating_add(1)), limit)? {
         records.push(codec::decode(&value)?);
     }
     Ok(records)

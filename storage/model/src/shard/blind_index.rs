@@ -74,7 +74,7 @@ pub fn index_rows(
     from: SessionId,
     limit: usize,
 ) -> Result<Vec<(IndexToken, SessionId)>, StateError> {
-    let rows = state.scan(&Key::IndexToken(tenant, *tokens.start(), from), limit)?;
+    let rows = state.scan_tenant(&Key::IndexToken(tenant, *tokens.start(), from), limit)?;
     let own = rows.into_iter().map_while(|(key, _)| {
         let Key::IndexToken(owner, token, session) = key else {
             return None;

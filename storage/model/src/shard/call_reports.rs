@@ -147,14 +147,14 @@ pub(super) fn apply(
 
 fn drop_old(state: &mut impl StateWrite, tenant: TenantId, now: u32) -> Result<(), StateError> {
     let first = now.saturating_sub(KEPT_MINUTES);
-    for (key, _) in state.scan(&Key::MinuteCalls(tenant, 0, 0), DROPPED)? {
+    for (key, _) in state.scan_tenant(&Key::MinuteCalls(tenant, 0, 0), DROPPED)? {
         if !matches!(key, Key::MinuteCalls(owner, minute, _) if owner == tenant && minute < first) {
             break;
         }
         state.delete(key);
     }
     let first = Day(day_of(now).0.saturating_sub(KEPT_DAYS));
-    for (key, _) in state.scan(&Key::DailyCalls(tenant, Day(0)), 1)? {
+    for (key, _) in state.scan_tenant(&Key::DailyCalls(tenant, Day(0)), 1)? {
         if let Key::DailyCalls(owner, day) = key
             && owner == tenant
             && day < first
@@ -210,7 +210,7 @@ fn rows_of_days<T: Decode<()>, Rows: FromIterator<(Day, T)>>(
 ) -> Result<Rows, StateError> {
     let limit = usize::try_from(KEPT_DAYS.saturating_add(1)).unwrap_or(usize::MAX);
     let rows = state
-        .scan(first, limit)?
+        .scan_tenant(first, limit)?
         .into_iter()
         .map_while(|(key, value)| {
             let (Key::DailyCalls(_, day) | Key::RegionCalls(_, day)) = key else {
@@ -258,7 +258,7 @@ pub(super) fn minute_calls(
     let mut sums: BTreeMap<u32, MinuteCalls> = BTreeMap::new();
     let mut next = Key::MinuteCalls(tenant, from, 0);
     'pages: for _ in 0..PAGES {
-        let page = state.scan(&next, PAGE)?;
+        let page = state.scan_tenant(&next, PAGE)?;
         let whole = page.len() == PAGE;
         for (key, value) in page {
             let Key::MinuteCalls(owner, minute, reporter) = key else {

@@ -111,7 +111,7 @@ pub fn tenants_with_keys(
     Ok(found)
 }
 
-/// Sessions' wrapped keys in the order of the sessions, from one session on, at most `limit`. Staged sessions and
+/// The wrapped keys of one tenant's sessions in order, from one session on, at most `limit`. Staged sessions and
 /// deleted ones that can be restored are among them.
 ///
 /// # Errors
@@ -121,7 +121,7 @@ pub fn wrapped_keys(
     SessionKey { tenant, session }: SessionKey,
     limit: usize,
 ) -> Result<Vec<(TenantId, SessionId, Bytes)>, StateError> {
-    let rows = state.scan(&Key::WrappedKey(tenant, session), limit)?;
+    let rows = state.scan_tenant(&Key::WrappedKey(tenant, session), limit)?;
     let keys = rows.into_iter().map_while(|(key, value)| {
         let Key::WrappedKey(tenant, session) = key else {
             return None;

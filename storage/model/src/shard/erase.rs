@@ -97,7 +97,7 @@ pub fn has_remains(state: &impl StateRead, tenant: TenantId) -> Result<bool, Sta
         return Ok(true);
     }
     let first = Key::Session(tenant, SessionId::from_bytes([0; 16]));
-    let rows = state.scan(&first, 1)?;
+    let rows = state.scan_tenant(&first, 1)?;
     Ok(matches!(rows.first(), Some((Key::Session(owner, _), _)) if *owner == tenant))
 }
 
@@ -230,7 +230,7 @@ fn remove_rest(
     super::webhooks::remove_first_of_tenant(state, tenant)?;
     let first = Key::Session(tenant, SessionId::from_bytes([0; 16]));
     let mut changed: u32 = 0;
-    for (key, value) in state.scan(&first, MAX_SESSIONS_PER_COMMAND)? {
+    for (key, value) in state.scan_tenant(&first, MAX_SESSIONS_PER_COMMAND)? {
         let Key::Session(owner, session) = key else {
             break;
         };

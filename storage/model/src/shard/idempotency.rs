@@ -144,7 +144,8 @@ pub(super) fn outcomes_of_session(
     }
     let mut next = Some((Reverse(UnixMillis(u64::MAX)), [0; 32]));
     while let Some((until, hash)) = next.take().filter(|_| found.len() < most) {
-        let page = state.scan(&Key::SessionIdempotency(tenant, session, until, hash), PAGE)?;
+        let page =
+            state.scan_tenant(&Key::SessionIdempotency(tenant, session, until, hash), PAGE)?;
         let is_full = page.len() == PAGE;
         for (place, (key, _)) in page.into_iter().enumerate() {
             let Key::SessionIdempotency(owner, of, until, hash) = key else {

@@ -42,7 +42,7 @@ pub(super) fn end(
         return Ok(());
     }
     let first = Key::KeySeat(key.tenant, UnixMillis(0), KeyId([0; 8]));
-    for (old, _) in state.scan(&first, DROPPED)? {
+    for (old, _) in state.scan_tenant(&first, DROPPED)? {
         if matches!(old, Key::KeySeat(tenant, end, _) if tenant == key.tenant && end.plus(RETENTION) < now)
         {
             state.delete(old);
@@ -80,7 +80,7 @@ fn lifetimes(
         KeyId([0; 8]),
     );
     'pages: loop {
-        let page = state.scan(&from, PAGE)?;
+        let page = state.scan_tenant(&from, PAGE)?;
         for (row, created) in &page {
             let Key::KeySeat(owner, end, id) = *row else {
                 break 'pages;

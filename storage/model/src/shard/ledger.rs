@@ -269,10 +269,7 @@ pub fn ledger_records(
     limit: usize,
 ) -> Result<Vec<LedgerRecord>, StateError> {
     let mut records = Vec::new();
-    for (key, value) in state.scan(&Key::Ledger(tenant, after.saturating_add(1)), limit)? {
-        if !matches!(key, Key::Ledger(owner, _) if owner == tenant) {
-            break;
-        }
+    for (_, value) in state.scan_tenant(&Key::Ledger(tenant, after.saturating_add(1)), limit)? {
         records.push(codec::decode(&value)?);
     }
     Ok(records)

@@ -137,7 +137,7 @@ impl LedgerPosition {
         tenant: TenantId,
     ) -> Result<Option<Invoice>, StateError> {
         let from = Key::Invoice(tenant, self.invoice.map_or(Month(0), Month::next));
-        match state.scan(&from, 1)?.pop() {
+        match state.scan_tenant(&from, 1)?.pop() {
             Some((Key::Invoice(owner, _), value)) if owner == tenant => {
                 Ok(Some(codec::decode(&value)?))
             }
@@ -179,7 +179,7 @@ impl LedgerSummary {
     ) -> Result<Self, StateError> {
         let open = position.invoice.map_or(Month(0), Month::next);
         let mut details = Vec::new();
-        for (key, value) in state.scan(&Key::MonthDetails(tenant, open), MAX_OPEN_MONTHS)? {
+        for (key, value) in state.scan_tenant(&Key::MonthDetails(tenant, open), MAX_OPEN_MONTHS)? {
             if let Key::MonthDetails(owner, month) = key
                 && owner == tenant
             {

@@ -157,13 +157,13 @@ pub use record::{Body, Content, DeltaBase, Live, Record, RequestOutcome, Tombsto
 pub use redirects::pending_redirects;
 pub use remembered_requests::{RememberedRequest, RememberedRequests};
 pub use rename::Rename;
-pub use replication::ReplacedState;
 pub use replication::{
     Conflict, FailoverStep, FeedBatch, FeedPosition, FeedProgress, FeedUpdate, Holding, LostBranch,
     Replacement, ReplicationCounts, ReplicationStep, SessionReplica, TakeoverState, conflicts,
     conflicts_of, feed_entries, feed_update, followed_shards, sessions_with_conflicts,
     withheld_update,
 };
+pub use replication::{ReplacedState, SurplusCopy, notice_update};
 pub use retained::retained_bytes;
 pub use revision::Revision;
 pub use session_events::{RelayStep, SessionAction, SessionEvent, SessionEventKind};

@@ -238,7 +238,7 @@ fn remove(state: &mut impl StateWrite, key: SessionKey, token: NameToken) {
 /// The names that are bound to a session. There are several only if clients tried to give it several at once.
 fn tokens_of(state: &impl StateRead, key: SessionKey) -> Result<Vec<NameToken>, StateError> {
     let first = Key::NameOfSession(key.tenant, key.session, NameToken::default());
-    let rows = state.scan(&first, MAX_REMOVALS)?.into_iter();
+    let rows = state.scan_tenant(&first, MAX_REMOVALS)?.into_iter();
     let own = rows.map_while(|(row, _)| {
         let Key::NameOfSession(tenant, session, token) = row else {
             return None;
@@ -253,9 +253,13 @@ pub(super) fn first_of_tenant(
     state: &impl StateRead,
     tenant: TenantId,
 ) -> Result<Vec<(NameToken, NameBinding)>, StateError> {
-    let rows = name_bindings(state, tenant, NameToken::default(), MAX_REMOVALS)?.into_iter();
-    let own = rows.take_while(|(owner, ..)| *owner == tenant);
-    Ok(own.map(|(_, token, binding)| (token, binding)).collect())
+    let mut bindings = Vec::new();
+    for (key, value) in state.scan_tenant(&Key::Name(tenant, NameToken::default()), MAX_REMOVALS)? {
+        if let Key::Name(_, token) = key {
+            bindings.push((token, codec::decode(&value)?));
+        }
+    }
+    Ok(bindings)
 }
 
 /// Removes the first bindings of an erased tenant. Their tokens say nothing any more, because its keys are gone.

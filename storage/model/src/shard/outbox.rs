@@ -138,7 +138,7 @@ fn rows<T: Decode<()>>(
     if count == 0 {
         return Ok(Vec::new());
     }
-    let rows = state.scan(first, count)?.into_iter();
+    let rows = state.scan_tenant(first, count)?.into_iter();
     rows.map(|(_, value)| Ok(codec::decode(&value)?)).collect()
 }
 

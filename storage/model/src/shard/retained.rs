@@ -174,7 +174,7 @@ pub(super) fn trim(
     let limit = if has_lists { MAX_EXAMINED } else { MAX_TRIMMED };
     // A row that moves behind `limit` scanned ones is not reached, so it overtakes none that were not scanned.
     let mut rows: BTreeSet<Key> = state
-        .scan(&first, limit)?
+        .scan_tenant(&first, limit)?
         .into_iter()
         .map(|(key, _)| key)
         .collect();

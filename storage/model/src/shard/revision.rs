@@ -79,7 +79,7 @@ pub(super) fn rows(
 ) -> Result<Vec<(Version, Revision)>, StateError> {
     let none = Version::ZERO;
     let mut found = Vec::new();
-    for (key, value) in state.scan(&Key::Revision(tenant, session, none), limit)? {
+    for (key, value) in state.scan_tenant(&Key::Revision(tenant, session, none), limit)? {
         let Key::Revision(owner, of, version) = key else {
             break;
         };

@@ -201,7 +201,7 @@ fn drop_old(
     today: Day,
 ) -> Result<(), StateError> {
     let first = Day(today.0.saturating_sub(KEPT_DAYS)).min(last);
-    for (key, _) in state.scan(&Key::DailyFigures(tenant, Day(0)), DROPPED)? {
+    for (key, _) in state.scan_tenant(&Key::DailyFigures(tenant, Day(0)), DROPPED)? {
         if !matches!(key, Key::DailyFigures(owner, day) if owner == tenant && day < first) {
             break;
         }
@@ -225,7 +225,7 @@ pub fn daily_figures(
         .unwrap_or(usize::MAX)
         .saturating_mul(2);
     let mut days = Vec::new();
-    for (key, value) in state.scan(&Key::DailyFigures(tenant, Day(0)), limit)? {
+    for (key, value) in state.scan_tenant(&Key::DailyFigures(tenant, Day(0)), limit)? {
         let Key::DailyFigures(owner, day) = key else {
             break;
         };

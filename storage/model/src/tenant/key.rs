@@ -179,12 +179,12 @@ impl ApiKey {
         tenant: TenantId,
         limit: usize,
     ) -> Result<Vec<(KeyId, KeyHash)>, StateError> {
-        let rows = state.scan(&Key::ApiKeyHash(tenant, KeyId([0; 8])), limit)?;
+        let rows = state.scan_tenant(&Key::ApiKeyHash(tenant, KeyId([0; 8])), limit)?;
         let own = rows.into_iter().map_while(|(key, value)| {
-            let Key::ApiKeyHash(owner, id) = key else {
+            let Key::ApiKeyHash(_, id) = key else {
                 return None;
             };
-            (owner == tenant).then_some((id, value))
+            Some((id, value))
         });
         own.map(|(id, hash)| Ok((id, codec::decode(&hash)?)))
             .collect()

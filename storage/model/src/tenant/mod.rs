@@ -43,7 +43,7 @@ pub use key::{ApiKey, KeyEnd, KeyHash, KeyId, Role};
 pub use limits::Limits;
 pub use periods::{MAX_PERIODS_PER_MONTH, PlanPeriod};
 pub use plan::{MAX_REVISIONS, Plan, Plans, Retention, SessionPrice, Tier};
-pub use replication::{ReplicationKind, ReplicationSettings, ReplicationSource};
+pub use replication::{CopyRule, ReplicationKind, ReplicationSettings, ReplicationSource};
 pub use residency::Residency;
 pub use webhook_kinds::{WebhookKind, WebhookKinds};
 pub use webhook_store::WebhookStore;

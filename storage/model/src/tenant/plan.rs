@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use utoipa::openapi::{ArrayBuilder, ObjectBuilder, RefOr, Schema, Type};
 use utoipa::{PartialSchema, ToSchema};
 
+use super::replication::write_added;
 use super::{Fee, Limits, Per, ReplicationSettings};
 use crate::calendar::Month;
 use crate::format::Format;
@@ -219,7 +220,7 @@ pub struct Plan {
     /// The copies and failover of its tenants that may use three regions and have no setting of their own. Null means no
     /// copies. If a change of the plan omits the field, the plan keeps its setting.
     #[serde(default, skip_serializing_if = "is_default")]
-    #[serde(serialize_with = "write_copies", deserialize_with = "read_copies")]
+    #[serde(serialize_with = "write_added", deserialize_with = "read_copies")]
     #[schema(value_type = Option<ReplicationSettings>)]
     pub copies: Added<Option<ReplicationSettings>>,
     /// The promised share of successful requests, in millionths. Null promises nothing.
@@ -228,13 +229,6 @@ pub struct Plan {
     /// How long sessions are kept.
     #[serde(default)]
     pub retention: Retention,
-}
-
-fn write_copies<S: Serializer>(
-    copies: &Added<Option<ReplicationSettings>>,
-    to: S,
-) -> Result<S::Ok, S::Error> {
-    copies.0.serialize(to)
 }
 
 fn read_copies<'de, D: Deserializer<'de>>(
@@ -265,6 +259,7 @@ impl Plan {
         self.limits.check()?;
         self.retention.check()?;
         self.sessions.check()?;
+        self.copies.unwrap_or_default().check()?;
         let fee = self.fee.map_or(0, |fee| fee.micro_dollars);
         if !(0..=MAX_PRICE).contains(&fee) {
             return Err("a fee must be from 0 to 1000000000 micro-dollars");

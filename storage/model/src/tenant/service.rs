@@ -368,11 +368,8 @@ pub trait Tenancy: Send + Sync + 'static {
     /// See [`Failure`].
     async fn grant_calls(&self, tenant: TenantId, limit: u32) -> Result<CallGrant, Failure>;
 
-    /// Reports the calls that this gateway counted.
-    ///
-    /// # Errors
-    /// See [`Failure`].
-    async fn report(&self, report: Report) -> Result<(), Failure>;
+    /// Reports the calls that this gateway counted. Returns the reports that their ledgers may lack.
+    async fn report(&self, reports: Vec<Report>) -> Vec<Report>;
 
     /// The calls of each day in the period, as gateways counted them.
     ///

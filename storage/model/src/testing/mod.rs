@@ -7,13 +7,12 @@ mod webhooks;
 pub use tenancy::MemoryTenancy;
 
 use std::collections::BTreeMap;
-use std::mem::discriminant;
 
 use bytes::Bytes;
 
 use crate::id::TenantId;
 use crate::shard::split::{Child, is_inherited};
-use crate::state::{Key, StateError, StateRead, StateWrite};
+use crate::state::{Extent, Key, StateError, StateRead, StateWrite};
 use crate::tagged::Added;
 use crate::tenant::{ApiKey, KeyId, Role};
 use crate::time::UnixMillis;
@@ -59,8 +58,13 @@ impl StateRead for MemoryState {
         Ok(self.0.get(key).cloned())
     }
 
-    fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
-        let same = |key: &Key| discriminant(key) == discriminant(from);
+    fn scan_within(
+        &self,
+        extent: Extent,
+        from: &Key,
+        limit: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError> {
+        let same = |key: &Key| extent.reaches(from, key);
         let range = self
             .0
             .range(from..)

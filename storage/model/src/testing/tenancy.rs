@@ -433,9 +433,12 @@ impl Tenancy for MemoryTenancy {
         })
     }
 
-    async fn report(&self, report: Report) -> Result<(), Failure> {
-        let report = report.in_region(RegionId::FIRST);
-        self.with(|state, now| state.apply(now, Command::ReportCalls(report)).map(drop))
+    async fn report(&self, mut reports: Vec<Report>) -> Vec<Report> {
+        reports.retain(|report| {
+            let command = Command::ReportCalls(report.clone().in_region(RegionId::FIRST));
+            self.with(|state, now| state.apply(now, command)).is_err()
+        });
+        reports
     }
 
     async fn daily_calls(

@@ -33,6 +33,7 @@ const PHASES_TIMEOUT: Duration = Duration::from_secs(120);
 const GEO_SYNC: TenantChange = TenantChange::Replication(ReplicationSettings {
     mode: ReplicationMode::GeoSync,
     when_silent: SilentSuccessor::Stop,
+    count: model::tagged::Added(None),
     failover: FailoverMode::Automatic,
 });
 

@@ -366,7 +366,7 @@ impl Year {
                 ..CallCounts::default()
             },
         };
-        self.setup.tenancy.report(report).await.expect("counts");
+        assert_eq!(self.setup.tenancy.report(vec![report]).await, []);
         let usage = self.usage(tenant);
         usage.good_calls += good;
         usage.total_calls += total;

@@ -85,14 +85,15 @@ impl Notices {
     /// Closes the invoices of all tenants, until the service is closed.
     pub(crate) async fn close_invoices(&self) {
         let mut rounds = Job::CloseInvoices.rounds(&self.node);
-        let mut done: HashMap<GroupId, (Month, bool, u64)> = HashMap::new();
+        let mut done: HashMap<GroupId, (Month, bool, Option<u64>)> = HashMap::new();
         while rounds.next().await {
             for group in self.led_ledgers() {
-                // A tenant may arrive whose old group has not closed its month.
+                // A tenant may arrive whose old group has not closed its month. While tenants spread, one pass at the end will do.
+                let map = self.regions.meta_state();
                 let due = (
                     last_closed_month(&group),
                     self.queue.changed.has_sink(),
-                    self.regions.meta_state().records.switches,
+                    (!map.is_spreading_records()).then_some(map.records.switches),
                 );
                 if done.get(&group.id()) == Some(&due) {
                     continue;

@@ -134,10 +134,9 @@ fn page_of(view: &View, ring: &KeyRing, from: SessionKey) -> Result<Page, TryErr
     let keys = TenantKeys::load(view, tenant)?;
     let page = shard::wrapped_keys(view, from, PAGE_SIZE)?;
     let is_full = page.len() == PAGE_SIZE;
-    let own = page.into_iter().filter(|(owner, ..)| *owner == tenant);
     let mut next = None;
     let (mut found, mut anew) = (SessionKeys::default(), Vec::new());
-    for (_, session, old) in own {
+    for (_, session, old) in page {
         next = session.next().filter(|_| is_full);
         let new = ring.rewrap_session_key(&keys, SessionKey { tenant, session }, &old);
         if new == Ok(None) {

@@ -21,13 +21,15 @@ use crate::parts::Parts;
 use crate::regions::access_log::LastServed;
 use crate::regions::backfill::LacksCopiesQuery;
 use crate::regions::failover::conflicts::{ConflictingQuery, ConflictsQuery};
-use crate::regions::homes::LocationQuery;
 use crate::regions::leases::continuity::KnowsRegionState;
 use crate::regions::leftovers::LeftoversQuery;
+use crate::regions::location_query::LocationQuery;
 use crate::regions::moves::arrival::LocationAfterMoveQuery;
 use crate::regions::phases::ProgressQuery;
+use crate::regions::promotions::PromoteQuery;
 use crate::regions::replication::queries::{FeedProgressQuery, LastChangeQuery, ReplicaCountQuery};
 use crate::regions::residency::ResidencyChanged;
+use crate::regions::surplus::CoveredQuery;
 use crate::regions::takeover_query::TakenOverQuery;
 use crate::routing::deadline::deadline_in;
 use crate::routing::router::query::{GroupQuery, NodeRequest};
@@ -44,7 +46,7 @@ use crate::sessions::reads::revisions::RevisionsQuery;
 use crate::sessions::receipts::{ErasureQuery, PurgedAfterSplits, PurgedErasures};
 use crate::tenancy::analytics::AnalyticsQuery;
 use crate::tenancy::changes::SyncCopies;
-use crate::tenancy::key_follower::{ChangedKeysQuery, KeysByIdQuery};
+use crate::tenancy::key_follower::{ChangedKeysQuery, FollowedKeysQuery, KeysByIdQuery};
 use crate::tenancy::keys::DenyKey;
 use crate::tenancy::names::{NameKeyQuery, NamesQuery};
 use crate::tenancy::record_moves::{AppliedIndex, ErasureCountQuery, PageQuery, SalvageQuery};
@@ -89,6 +91,7 @@ impl Parts {
             AnalyticsQuery: node,
             RevisionsQuery: &core.replication,
             LocationQuery: node,
+            PromoteQuery: &core.promotions,
             ApiKeyQuery: node,
             ApiKeysQuery: node,
             AuditQuery: node,
@@ -111,6 +114,7 @@ impl Parts {
             KeySeatsQuery: node,
             OutagesQuery: node,
             LacksCopiesQuery: node,
+            CoveredQuery: node,
             MissedCallsQuery: node,
             RegionCallsQuery: node,
             SourcesQuery: node,
@@ -131,6 +135,7 @@ impl Parts {
             PageQuery: node,
             ErasureCountQuery: node,
             ChangedKeysQuery: node,
+            FollowedKeysQuery: node,
             KeysByIdQuery: node,
             GrantedQuery: node,
             NearBindingQuery: &self.names,

@@ -65,6 +65,7 @@ fn queries_have_the_bytes_that_released_programs_know() {
     is_query(&BadMinutesQuery { tenant, month }, 5, (tenant, month), 5);
     is_query(&AnalyticsQuery(tenant), 6, tenant, 6);
     is_query(&RevisionsQuery(key), 7, (tenant, session), 7);
+    is_query(&PromoteQuery(key), 97, (tenant, session), 97);
     is_query(&LocationQuery(key), 8, (tenant, session), 8);
     is_query(&ApiKeyQuery(hash), 9, hash, 9);
     is_query(&ApiKeysQuery(tenant), 10, tenant, 9);

@@ -314,17 +314,19 @@ impl Failover {
         let MetaOutcome::Refused(mut why) = meta.change(MetaCommand::Phase(command)).await? else {
             return Ok(());
         };
-        let names = self.node.read_meta(|view| {
+        let cause = why.clone();
+        let names = self.node.scan_meta(move |view| {
             let map = MetaState::load(view)?;
             let causes = tenants::all(view)?.into_iter().filter(|tenant| {
                 map.holds_back(view, tenant, region)
-                    .is_ok_and(|own| own == Some(&why))
+                    .is_ok_and(|own| own == Some(&cause))
             });
             Ok(causes
                 .take(MAX_NAMED_TENANTS)
                 .map(|tenant| tenant.name)
                 .collect::<Vec<_>>())
-        })?;
+        });
+        let names = names.await?;
         if !names.is_empty() {
             why = format!("{why} ({})", names.join(", "));
         }

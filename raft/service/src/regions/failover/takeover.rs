@@ -1,34 +1,32 @@
 //! Takes over the sessions of a lost region for which this region is the successor: their copies become live sessions
-//! here.
+//! here. Each shard works through its copies in the background, and a request has its own promoted first
+//! (`promotions.rs`).
 //!
 //! Sessions that were moving from the lost region to this one are resolved: the successor region of each is asked what
 //! it knows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
-use model::id::{RegionId, SessionKey, TenantId, Version};
-use model::meta::{LOSS_TIMEOUT, Loss, RENEW_INTERVAL, RegionState};
+use futures::future::{BoxFuture, join, join_all};
+use futures::stream::FuturesUnordered;
+use model::id::{RegionId, SessionKey, Version};
+use model::meta::LOSS_TIMEOUT;
 use model::placement::ShardTable;
 use model::shard::{
     self, Command, FailoverStep, Location, MoveStep, Moved, Record, ReplicationStep,
-    SessionTransfer, TakeoverState,
+    SessionTransfer, ShardHead, TakeoverState,
 };
-use model::sharing::MAX_LOCK_TTL;
-use model::tagged::Added;
-use model::tenant::replication::successor;
-use model::time::UnixMillis;
-use tokio::time::{Instant, timeout};
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Failover;
 use crate::error::{NotReadyReason, TryError};
-use crate::node::background::Job;
+use crate::node::background::{Job, Turn, next_ended};
 use crate::node::view::View;
 use crate::regions::backfill::read_page;
-use crate::regions::homes::LocationQuery;
-use crate::regions::states::is_taken_over_after;
+use crate::regions::promotions::{LostRegion, TakeoverId};
 use crate::routing::retry::with_present_tables;
 use crate::routing::shards::Shard;
 use raft_api::shard::ShardGroup;
@@ -42,36 +40,13 @@ const CONFLICT_REPORT_TIME: Duration = Duration::from_hours(1);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Most staged sessions of a shard that are resolved in one round.
 const MAX_STAGED: usize = 256;
-
-/// A region that is lost.
-struct LostRegion<'a> {
-    region: RegionId,
-    /// Its state, of which `lost` is a part.
-    standing: &'a RegionState,
-    lost: &'a Loss,
-    /// All regions of the cluster. The successor is one of them.
-    regions: Vec<RegionId>,
-}
-
-impl LostRegion<'_> {
-    /// The step that makes the copies of these sessions live in this region, `home`.
-    fn promote(
-        &self,
-        home: RegionId,
-        sessions: Vec<SessionKey>,
-        locks_since: Option<UnixMillis>,
-    ) -> ReplicationStep {
-        ReplicationStep::Failover(Box::new(FailoverStep::Promote {
-            from: self.region,
-            loss: self.standing.losses,
-            home,
-            number: self.lost.number,
-            locks_since: Added(locks_since),
-            all: self.lost.by_operator,
-            sessions,
-        }))
-    }
-}
+/// Most sessions in one command. The shard's requests wait while it is applied.
+const MAX_PROMOTED: usize = 64;
+/// The background work pauses while another region lacks more changes of the shard than this.
+const MAX_BACKLOG: u64 = 256;
+/// The longest such pause, for each page of records.
+const BACKLOG_TIMEOUT: Duration = Duration::from_secs(2);
+const BACKLOG_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Adjusts the location that the successor reports for a staged session. A deletion in another epoch than the staged
 /// version's is not the deletion of that version.
@@ -94,7 +69,13 @@ impl Failover {
         // Since when this node has known that a region is lost, or is back.
         let mut known_since: BTreeMap<(RegionId, u32, bool), Instant> = BTreeMap::new();
         let mut rounds = Job::TakeOver.rounds(&self.node);
-        while rounds.next().await {
+        let mut running = BTreeSet::new();
+        let mut takeovers: FuturesUnordered<BoxFuture<'_, TakeoverId>> = FuturesUnordered::new();
+        while let Some(turn) = rounds.next_or(next_ended(&mut takeovers)).await {
+            if let Turn::Event(ended) = turn {
+                running.remove(&ended);
+                continue;
+            }
             let map = self.regions.meta_state();
             for (region, standing) in map
                 .region_states
@@ -104,30 +85,51 @@ impl Failover {
                 let known = known_since.entry((*region, standing.losses, standing.lost.is_some()));
                 let known = *known.or_insert_with(Instant::now);
                 let known = self.leases.clock_rate.elapsed_since(known);
-                let end = match &standing.lost {
-                    Some(lost) => {
-                        // An operator's declaration does not wait until the region's lease has ended everywhere. So
-                        // this node does.
-                        if lost.by_operator && known < LOSS_TIMEOUT {
-                            continue;
-                        }
+                let (region, losses) = (*region, standing.losses);
+                let Some(lost) = &standing.lost else {
+                    if known >= CONFLICT_REPORT_TIME
+                        && let Err(error) = self.record_return(region, losses).await
+                    {
+                        tracing::debug!(%error, "the return of a region is not recorded yet");
+                    }
+                    continue;
+                };
+                // An operator's declaration does not wait until the region's lease has ended everywhere. So this node
+                // does.
+                if lost.by_operator && known < LOSS_TIMEOUT {
+                    continue;
+                }
+                for group in self.node.led_shards().unwrap_or_default() {
+                    let id = TakeoverId {
+                        group: group.id(),
+                        region,
+                        losses,
+                    };
+                    if running.insert(id) {
                         let lost_region = LostRegion {
-                            region: *region,
-                            standing,
-                            lost,
+                            region,
+                            losses,
+                            lost: lost.clone(),
                             regions: map.successor_regions(),
                         };
-                        self.take_over_from(&lost_region).await
+                        takeovers.push(Box::pin(self.run_takeover(id, group, lost_region)));
                     }
-                    // The region may still have to report conflicts.
-                    None if known < CONFLICT_REPORT_TIME => Ok(()),
-                    None => self.record_return(*region, standing.losses).await,
-                };
-                if let Err(error) = end {
-                    tracing::debug!(%error, "the takeover from a lost region is not complete yet: it is tried again");
                 }
             }
         }
+    }
+
+    async fn run_takeover(
+        &self,
+        id: TakeoverId,
+        group: Arc<dyn ShardGroup>,
+        lost_region: LostRegion,
+    ) -> TakeoverId {
+        if let Err(error) = self.take_over_shard(id, &group, &lost_region).await {
+            tracing::debug!(%error, "the takeover from a lost region is not complete yet: it is tried again");
+        }
+        self.promotions.close(id);
+        id
     }
 
     /// Records in the shards that this node leads that a region is back.
@@ -144,12 +146,20 @@ impl Failover {
         Ok(())
     }
 
-    /// Takes over from a lost region in all shards that this node leads.
-    async fn take_over_from(&self, lost_region: &LostRegion<'_>) -> Result<(), TryError> {
-        let (led, mut end) = (self.node.led_shards()?, Ok(()));
+    /// Makes one shard's copies of the lost region's sessions live, and records that the shard's takeover is complete.
+    async fn take_over_shard(
+        &self,
+        id: TakeoverId,
+        group: &Arc<dyn ShardGroup>,
+        lost_region: &LostRegion,
+    ) -> Result<(), TryError> {
+        if TakeoverState::load(&View::of(group)?, lost_region.region)?.loss >= lost_region.losses {
+            // Sessions may have been staged from there since.
+            return self.resolve_staged(group, lost_region).await;
+        }
         let until = Instant::now() + CATCH_UP_TIMEOUT;
         let catch_up = with_present_tables(&self.node, until, || {
-            self.catch_up_with_others(&led, lost_region)
+            self.catch_up_with_others(group, lost_region)
         });
         let caught_up = timeout(CATCH_UP_TIMEOUT, catch_up).await;
         if !matches!(caught_up, Ok(Ok(()))) {
@@ -157,24 +167,30 @@ impl Failover {
                 "not all regions have reported which sessions had moved to the lost region"
             );
         }
-        for group in led {
-            let taken = TakeoverState::load(&View::of(&group)?, lost_region.region)?;
-            end = end.and(match taken.loss < lost_region.standing.losses {
-                true => self.take_over_shard(&group, lost_region).await,
-                // Sessions may have been staged from there since.
-                false => self.resolve_staged(&group, lost_region).await,
-            });
-        }
-        end
+        self.promotions.open(id, lost_region);
+        // Staged sessions do not wait for the copies. Those that remain get a second try.
+        let staged = self.resolve_staged(group, lost_region);
+        let (count, _first_try) = join(self.promote_copies(group, lost_region), staged).await;
+        let count = count?;
+        self.resolve_staged(group, lost_region).await?;
+        let done = FailoverStep::TakeoverCompleted(lost_region.region, lost_region.losses);
+        self.proposer
+            .propose_replication_step(group, ReplicationStep::Failover(Box::new(done)))
+            .await?;
+        // A tenant may have left this region since it got the copies.
+        self.node.residency_changed.notify_one();
+        let region = lost_region.region.get();
+        tracing::info!(group = %group.id(), region, count, "the shard has taken over sessions of a lost region");
+        Ok(())
     }
 
-    /// Waits until the shards that are to take over have received all current updates of the other regions. A session
+    /// Waits until a shard that is to take over has received all current updates of the other regions. A session
     /// may have just moved from one of these to the lost region. Until the update arrives, its copy here names the
     /// wrong home region.
     async fn catch_up_with_others(
         &self,
-        led: &[Arc<dyn ShardGroup>],
-        lost_region: &LostRegion<'_>,
+        group: &Arc<dyn ShardGroup>,
+        lost_region: &LostRegion,
     ) -> Result<(), TryError> {
         let links = self.node.links()?;
         let mut others = Vec::new();
@@ -184,15 +200,10 @@ impl Failover {
             }
         }
         let mut waits = Vec::new();
-        for group in led {
-            let taken = TakeoverState::load(&View::of(group)?, lost_region.region)?;
-            if taken.loss < lost_region.standing.losses {
-                let here = Shard::of_replica(group)?;
-                for (region, table) in &others {
-                    for there in Shard::overlapping(table, *region, here.range(&links)?) {
-                        waits.push(self.catch_up_with(group, lost_region, here, table, there));
-                    }
-                }
+        let here = Shard::of_replica(group)?;
+        for (region, table) in &others {
+            for there in Shard::overlapping(table, *region, here.range(&links)?) {
+                waits.push(self.catch_up_with(group, lost_region, here, table, there));
             }
         }
         let caught_up = join_all(waits).await.into_iter();
@@ -203,7 +214,7 @@ impl Failover {
     async fn catch_up_with(
         &self,
         group: &Arc<dyn ShardGroup>,
-        lost_region: &LostRegion<'_>,
+        lost_region: &LostRegion,
         here: Shard,
         table: &ShardTable,
         there: Shard,
@@ -215,108 +226,67 @@ impl Failover {
         Self::until_received(group, here, table, there, |it| it.received_upto >= upto).await
     }
 
-    /// Makes one shard's copies of the lost region's sessions live, and records that the shard's takeover is complete.
-    async fn take_over_shard(
+    /// Promotes the copies that no request has asked for. Returns their number.
+    async fn promote_copies(
         &self,
         group: &Arc<dyn ShardGroup>,
-        lost_region: &LostRegion<'_>,
-    ) -> Result<(), TryError> {
+        lost_region: &LostRegion,
+    ) -> Result<usize, TryError> {
         let (mut next, mut count) = (Some(SessionKey::FIRST), 0_usize);
         while let Some(from) = next {
             let (records, more) = read_page(&View::of(group)?, from, None)?;
             next = more;
             let mut batches: BTreeMap<_, Vec<_>> = BTreeMap::new();
             for (key, record) in records {
-                if let Record::Replica(copied) = record
-                    && copied.pointer.home == lost_region.region
-                    && self
-                        .regions
-                        .is_taken_over_from(lost_region.region, copied.live.feed_position)
-                    && self.wants_takeover(lost_region, key.tenant)?
-                    && self.successor(lost_region, key.tenant)? == Some(self.node.region)
+                if let Record::Replica(copy) = record
+                    && self.promotions.takes_over(lost_region, key.tenant, &copy)?
                 {
-                    let locks_since = self.locks_since(lost_region, key.tenant)?;
+                    let locks_since = self.promotions.locks_since(lost_region, key.tenant)?;
                     batches.entry(locks_since).or_default().push(key);
                 }
             }
+            if count > 0 && !batches.is_empty() {
+                self.until_backlog_is_short(group).await?;
+            }
             for (locks_since, sessions) in batches {
                 count += sessions.len();
-                let promote = lost_region.promote(self.node.region, sessions, locks_since);
-                self.proposer
-                    .propose_replication_step(group, promote)
-                    .await?;
+                for batch in sessions.chunks(MAX_PROMOTED) {
+                    let promote =
+                        lost_region.promote(self.node.region, batch.to_vec(), locks_since);
+                    let _turn = self.promotion_turn.lock().await;
+                    self.proposer
+                        .propose_replication_step(group, promote)
+                        .await?;
+                }
+            }
+            // The same task renews the region's lease and sends the feed.
+            yield_now().await;
+        }
+        Ok(count)
+    }
+
+    /// Lets the feed keep up. Each promoted session is sent to the other regions, and `geo-sync` requests queue there
+    /// behind what is under way.
+    async fn until_backlog_is_short(&self, group: &Arc<dyn ShardGroup>) -> Result<(), TryError> {
+        let until = Instant::now() + BACKLOG_TIMEOUT;
+        let last = ShardHead::load(&View::of(group)?)?.changes;
+        for region in self.regions.meta_state().successor_regions() {
+            if region == self.node.region || self.regions.may_be_silent(&self.node, region) {
+                continue;
+            }
+            let sent = self.replication.ack_tracker(group.id(), region);
+            while last.saturating_sub(sent.upto()) > MAX_BACKLOG && Instant::now() < until {
+                sleep(BACKLOG_CHECK_INTERVAL).await;
             }
         }
-        self.resolve_staged(group, lost_region).await?;
-        let done = FailoverStep::TakeoverCompleted(lost_region.region, lost_region.standing.losses);
-        self.proposer
-            .propose_replication_step(group, ReplicationStep::Failover(Box::new(done)))
-            .await?;
-        // A tenant may have left this region since it got the copies.
-        self.node.residency_changed.notify_one();
-        let region = lost_region.region.get();
-        tracing::info!(group = %group.id(), region, count, "the shard has taken over sessions of a lost region");
         Ok(())
-    }
-
-    /// Whether a tenant's settings still ask for a takeover. A copy may not reflect a change of the settings yet.
-    fn wants_takeover(
-        &self,
-        lost_region: &LostRegion<'_>,
-        tenant: TenantId,
-    ) -> Result<bool, TryError> {
-        Ok(is_taken_over_after(
-            lost_region.lost,
-            self.replication.replication_kind(tenant)?,
-        ))
-    }
-
-    /// The region that takes over a tenant's sessions of the lost region.
-    fn successor(
-        &self,
-        lost_region: &LostRegion<'_>,
-        tenant: TenantId,
-    ) -> Result<Option<RegionId>, TryError> {
-        let residency = self.replication.residency_of(tenant)?;
-        Ok(residency.and_then(|it| {
-            lost_region
-                .lost
-                .successor(lost_region.region, &lost_region.regions, &it)
-        }))
-    }
-
-    /// The start of the outage, if a tenant's locks survive it. They do only in the region for which its writes have
-    /// waited: if that one is lost too, the copies here may lack a release.
-    fn locks_since(
-        &self,
-        lost_region: &LostRegion<'_>,
-        tenant: TenantId,
-    ) -> Result<Option<UnixMillis>, TryError> {
-        let awaited = self
-            .replication
-            .residency_of(tenant)?
-            .and_then(|residency| {
-                successor(lost_region.region, &lost_region.regions, &residency, |_| {
-                    false
-                })
-            });
-        if awaited != Some(self.node.region) || !self.replication.keeps_locks(tenant)? {
-            return Ok(None);
-        }
-        // An estimate is enough. If it is too early, an abandoned lock delays the next agent once more.
-        let undeclared = if lost_region.lost.by_operator {
-            MAX_LOCK_TTL
-        } else {
-            self.node.config.region_loss_timeout + RENEW_INTERVAL
-        };
-        Ok(Some(lost_region.lost.since.minus(undeclared)))
     }
 
     /// Resolves sessions that were moving here from the lost region.
     async fn resolve_staged(
         &self,
         group: &Arc<dyn ShardGroup>,
-        lost_region: &LostRegion<'_>,
+        lost_region: &LostRegion,
     ) -> Result<(), TryError> {
         let arrivals = shard::staged_sessions(&View::of(group)?, SessionKey::FIRST, MAX_STAGED)?;
         let mut end = Ok(());
@@ -325,7 +295,7 @@ impl Failover {
                 && self
                     .regions
                     .is_taken_over_from(lost_region.region, arrival.live.feed_position)
-                && self.wants_takeover(lost_region, tenant)?
+                && self.promotions.wants_takeover(lost_region, tenant)?
             {
                 let settled = self.resolve_session(
                     group,
@@ -343,16 +313,16 @@ impl Failover {
     async fn resolve_session(
         &self,
         group: &Arc<dyn ShardGroup>,
-        lost_region: &LostRegion<'_>,
+        lost_region: &LostRegion,
         key: SessionKey,
         arrival: SessionTransfer,
     ) -> Result<(), TryError> {
-        let successor = self.successor(lost_region, key.tenant)?;
+        let successor = self.promotions.successor(lost_region, key.tenant)?;
         let successor = successor.ok_or(TryError::NotReady(NotReadyReason::Unreachable))?;
         // After the takeover, nothing more is taken over: the session waits until its region returns.
         let taken = TakeoverState::load(&View::of(group)?, lost_region.region)?;
-        let is_over = taken.loss >= lost_region.standing.losses;
-        let locks_since = self.locks_since(lost_region, key.tenant)?;
+        let is_over = taken.loss >= lost_region.losses;
+        let locks_since = self.promotions.locks_since(lost_region, key.tenant)?;
         let alone = lost_region.promote(self.node.region, vec![key], locks_since);
         if successor == self.node.region {
             return match is_over {
@@ -362,11 +332,8 @@ impl Failover {
         }
         let epoch = arrival.moving.epoch;
         let there = Shard::of_session(&self.node.links()?, key.session, successor)?;
-        let query = LocationQuery(key);
-        let queried = self
-            .router
-            .query(there.group, query, Instant::now() + QUERY_TIMEOUT)
-            .await?;
+        let until = Instant::now() + QUERY_TIMEOUT;
+        let queried = self.promotions.locate(there.group, key, until).await?;
 
         let step = match relative_location(queried, arrival.live.version) {
             // The successor knows of the move, so the old region had committed it.
@@ -378,11 +345,7 @@ impl Failover {
             Location::Moved(away) if away.home == lost_region.region => {
                 return self
                     .successors
-                    .last_change_after_takeover(
-                        there,
-                        lost_region.region,
-                        lost_region.standing.losses,
-                    )
+                    .last_change_after_takeover(there, lost_region.region, lost_region.losses)
                     .await
                     .map(drop);
             }

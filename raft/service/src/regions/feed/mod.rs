@@ -32,6 +32,7 @@ use crate::node::background::{Job, Turn, next_ended};
 use crate::node::local_node::LocalNode;
 use crate::node::view::View;
 use crate::regions::replication::Replication;
+use crate::regions::states::Regions;
 use crate::routing::deadline::time_left;
 use crate::routing::proposer::Proposer;
 use crate::routing::retry::retry_pause;
@@ -80,6 +81,7 @@ fn batch_of(command: Command) -> FeedBatch {
 pub(crate) struct Feed {
     node: Arc<LocalNode>,
     router: Arc<Router>,
+    regions: Arc<Regions>,
     replication: Arc<Replication>,
     proposer: Arc<Proposer>,
 }
@@ -89,6 +91,7 @@ impl Feed {
         Self {
             node: Arc::clone(&core.node),
             router: Arc::clone(&core.router),
+            regions: Arc::clone(&core.regions),
             replication: Arc::clone(&core.replication),
             proposer: Arc::clone(&core.proposer),
         }

@@ -51,7 +51,10 @@ pub(super) fn weight_of(update: &FeedUpdate) -> usize {
         FeedUpdate::Live(transfer) | FeedUpdate::PointerAndReplica(transfer, _) => {
             transfer.weight() + transfer.chunks().len() * MAX_CHUNK_BYTES
         }
-        FeedUpdate::Deleted(..) | FeedUpdate::Pointer(_) | FeedUpdate::Withheld(..) => 0,
+        FeedUpdate::Deleted(..)
+        | FeedUpdate::Pointer(_)
+        | FeedUpdate::Withheld(..)
+        | FeedUpdate::Notice(..) => 0,
     }
 }
 
@@ -60,9 +63,10 @@ pub(super) fn without_session_key(update: FeedUpdate) -> Option<FeedUpdate> {
     match update {
         FeedUpdate::Live(_) => None,
         FeedUpdate::PointerAndReplica(_, pointer) => Some(FeedUpdate::Pointer(pointer)),
-        update @ (FeedUpdate::Deleted(..) | FeedUpdate::Pointer(_) | FeedUpdate::Withheld(..)) => {
-            Some(update)
-        }
+        update @ (FeedUpdate::Deleted(..)
+        | FeedUpdate::Pointer(_)
+        | FeedUpdate::Withheld(..)
+        | FeedUpdate::Notice(..)) => Some(update),
     }
 }
 
@@ -172,6 +176,7 @@ fn stamp_of(update: &FeedUpdate) -> ChangeStamp {
         FeedUpdate::Deleted(version, _) => (*version).into(),
         FeedUpdate::Pointer(pointer)
         | FeedUpdate::Withheld(pointer, _)
+        | FeedUpdate::Notice(pointer, _)
         | FeedUpdate::PointerAndReplica(_, pointer) => Version::new(pointer.epoch, 0).into(),
     }
 }
@@ -431,11 +436,32 @@ impl Feed {
         to: RegionId,
     ) -> Result<Option<FeedUpdate>, TryError> {
         let settings = self.replication.tenant_replication(key.tenant)?;
-        Ok(match &settings.residency {
-            Some(it) if it.gets_copies(to) => shard::feed_update(view, number, key, to)?,
+        let here = self.node.region;
+        if settings.gets_copies(here, to) {
+            return Ok(shard::feed_update(view, number, key, to)?);
+        }
+        Ok(match settings.rule.as_ref().map(|rule| &rule.residency) {
             // An earlier leader knew newer settings, which may allow this region.
             Some(it) if it.is_before(shard::ReplicationCounts::load(view, key.tenant)?.sent_to) => {
                 return Err(TryError::NotReady(NotReadyReason::Stale));
+            }
+            Some(it) if it.gets_copies(to) => {
+                let notice = shard::notice_update(view, number, key, to)?;
+                // The new home may be lost before it has sent its own copies.
+                let follows_new_home = matches!(&notice, Some(FeedUpdate::Pointer(away)) if settings.gets_copies(away.home, to));
+                // A returning region needs copies to hand over older versions, and for the idempotency keys that its
+                // successor has accepted.
+                let may_be_its_own = settings.gets_copies(to, here)
+                    || matches!(&notice, Some(FeedUpdate::Notice(_, lost)) if !lost.is_empty());
+                if follows_new_home
+                    || may_be_its_own
+                        && (self.regions.is_lost(to)
+                            || shard::TakeoverState::load(view, to)?.is_away)
+                {
+                    shard::feed_update(view, number, key, to)?
+                } else {
+                    notice
+                }
             }
             // The tenant may not use this region any more. If the region was lost while it had sessions, it still has
             // to learn which of their versions are on a lost branch.

@@ -36,8 +36,9 @@ use crate::node::background::Job;
 use crate::node::local_node::LocalNode;
 use crate::node::view::View;
 use crate::regions::access_log::AccessLog;
-use crate::regions::homes::{Homes, LocationQuery, LookupState, find_live};
+use crate::regions::homes::{Homes, LookupState, find_live};
 use crate::regions::leases::Leases;
+use crate::regions::location_query::LocationQuery;
 use crate::regions::replication::Replication;
 use crate::regions::states::Regions;
 use crate::routing::deadline::time_left;
@@ -149,7 +150,7 @@ impl Moves {
         let links = self.node.links()?;
         let group = self
             .homes
-            .find_group(
+            .find_serving_group(
                 &links,
                 SessionKey::new(relocation.tenant, relocation.session),
             )

@@ -28,11 +28,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use model::format::Format;
 use model::id::{GroupId, RegionId, TenantId};
 use model::lru::Lru;
-use model::meta::{MetaState, RegionPhase};
-use model::tenant::replication::{self, ReplicationMode, SilentSuccessor};
-use model::tenant::{ReplicationKind, Residency};
+use model::meta::{MetaState, RegionPhase, history};
+use model::tenant::replication::{self, FAILOVER_REGIONS, ReplicationMode, SilentSuccessor};
+use model::tenant::{CopyRule, ReplicationKind};
 use parking_lot::{Mutex, RwLock};
 use tokio::time::{Duration, Instant};
 
@@ -56,7 +57,11 @@ pub(crate) struct TenantReplication {
     when_silent: SilentSuccessor,
     replication_kind: ReplicationKind,
     /// `None` for a tenant that this node does not know, or that was erased.
-    pub(crate) residency: Option<Residency>,
+    pub(crate) rule: Option<CopyRule>,
+    /// The regions that neither join nor leave. Only they use up the count of copies.
+    settled: Vec<RegionId>,
+    /// The regions whose sessions have current copies here.
+    pub(crate) followed: Vec<RegionId>,
     /// The region that takes over the tenant's sessions if this region is lost.
     successor: Option<RegionId>,
     /// Others that will, once a region has joined or left, or the tenant's new regions have their copies. Writes wait for all.
@@ -64,6 +69,13 @@ pub(crate) struct TenantReplication {
 }
 
 impl TenantReplication {
+    /// Whether `to` gets copies of the sessions that live in `home`.
+    pub(crate) fn gets_copies(&self, home: RegionId, to: RegionId) -> bool {
+        self.rule
+            .as_ref()
+            .is_some_and(|rule| rule.gets_copies(home, to, &self.settled))
+    }
+
     /// Whether there is a successor, and it passes a test, as do the next ones.
     fn all_successors(&self, test: impl Fn(RegionId) -> bool) -> bool {
         self.successor.is_some_and(&test) && self.next_successors.iter().copied().all(test)
@@ -153,35 +165,7 @@ impl Replication {
             return Ok(Arc::clone(settings));
         }
         let (began, clears) = (Instant::now(), self.settings_clears.load(Ordering::SeqCst));
-        let record = self.node.tenant(tenant)?;
-        let regions = self.node.links()?.directory.regions();
-        let regions: Vec<RegionId> = regions.into_iter().map(|(region, _)| region).collect();
-        let map = self.node.read_meta(MetaState::load)?;
-        let successor = |residency: &Residency, changing| {
-            replication::successor(self.node.region, &regions, residency, |region| {
-                self.regions.is_lost(region)
-                    || map.phase(region).is_some_and(|phase| phase != changing)
-            })
-        };
-        let settings = record
-            .filter(|it| it.erased.is_none())
-            .map(|tenant| TenantReplication {
-                mode: tenant.replication.mode,
-                when_silent: tenant.replication.when_silent,
-                replication_kind: tenant.replication.replication_kind(),
-                successor: successor(&tenant.residency, RegionPhase::Leaving),
-                next_successors: [&tenant.residency, &tenant.residency.confirmed()]
-                    .into_iter()
-                    .flat_map(|residency| {
-                        [RegionPhase::Leaving, RegionPhase::Syncing]
-                            .map(|phase| successor(residency, phase))
-                    })
-                    .filter(|next| *next != successor(&tenant.residency, RegionPhase::Leaving))
-                    .flatten()
-                    .collect(),
-                residency: Some(tenant.residency),
-            });
-        let settings = Arc::new(settings.unwrap_or_default());
+        let settings = Arc::new(self.read_settings(tenant)?);
         let mut cache = self.settings.write();
         if self.settings_clears.load(Ordering::SeqCst) == clears
             && cache.peek(&tenant).is_none_or(|(at, _)| *at <= began)
@@ -194,6 +178,64 @@ impl Replication {
         }
 
         Ok(settings)
+    }
+
+    fn read_settings(&self, tenant: TenantId) -> Result<TenantReplication, TryError> {
+        let Some(tenant) = self.node.tenant(tenant)?.filter(|it| it.erased.is_none()) else {
+            return Ok(TenantReplication::default());
+        };
+        let (here, rule) = (self.node.region, tenant.copy_rule());
+        let map = self.node.read_meta(MetaState::load)?;
+        let settled_or = |changing: Option<RegionPhase>| -> Vec<RegionId> {
+            let regions = map.regions.keys().copied();
+            regions
+                .filter(|region| [None, changing].contains(&map.phase(*region)))
+                .collect()
+        };
+        let (present, future) = (
+            settled_or(Some(RegionPhase::Leaving)),
+            settled_or(Some(RegionPhase::Syncing)),
+        );
+        let successor_in = |rule: &CopyRule, regions: &[RegionId]| {
+            replication::successor(here, regions, rule, |region| self.regions.is_lost(region))
+        };
+        let (successor, confirmed) = (successor_in(&rule, &present), rule.confirmed());
+        let next = [
+            successor_in(&rule, &future),
+            successor_in(&confirmed, &present),
+            successor_in(&confirmed, &future),
+        ];
+        // Until the sessions are sent again, a region that has just begun to get copies may have outdated surplus ones.
+        let may_be_outdated = *rule.residency.generation > 0
+            && map.regions.len() + map.removed_regions().len() > FAILOVER_REGIONS
+            && self.node.writes_format(Format::PLAN_COPIES)?
+            && map.records.copies_confirmed
+                < Some(
+                    self.node
+                        .read_meta(|view| history::copies_changed(view, tenant.id))?,
+                );
+        let is_followed = |home: &RegionId| {
+            if may_be_outdated {
+                replication::successor(*home, &present, &rule, |_| false) == Some(here)
+            } else {
+                rule.gets_copies(*home, here, &present)
+            }
+        };
+        let followed = map.regions.keys().copied().filter(is_followed).collect();
+        Ok(TenantReplication {
+            mode: tenant.replication.mode,
+            when_silent: tenant.replication.when_silent,
+            replication_kind: tenant.replication.replication_kind(),
+            rule: Some(rule),
+            settled: settled_or(None),
+            followed,
+            successor,
+            next_successors: next
+                .into_iter()
+                .filter(|next| *next != successor)
+                .flatten()
+                .collect(),
+        })
     }
 
     /// Which copies a tenant's sessions are to have: each write command names it.
@@ -216,9 +258,9 @@ impl Replication {
             .all_successors(|to| self.ack_tracker(group, to).has_all(tenant, number)))
     }
 
-    /// The regions that a tenant may use. `None` for a tenant that this node does not know, or that was erased.
-    pub(crate) fn residency_of(&self, tenant: TenantId) -> Result<Option<Residency>, TryError> {
-        Ok(self.tenant_replication(tenant)?.residency.clone())
+    /// Where a tenant's copies go. `None` for a tenant that this node does not know, or that was erased.
+    pub(crate) fn copy_rule_of(&self, tenant: TenantId) -> Result<Option<CopyRule>, TryError> {
+        Ok(self.tenant_replication(tenant)?.rule.clone())
     }
 
     /// Clears the cached replication settings, because a tenant's settings may have changed.

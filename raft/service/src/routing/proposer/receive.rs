@@ -60,7 +60,10 @@ pub(crate) fn keys_brought(command: &Command) -> Vec<&Blob> {
                 FeedUpdate::Live(arrival) | FeedUpdate::PointerAndReplica(arrival, _) => {
                     Some(&arrival.key)
                 }
-                FeedUpdate::Deleted(..) | FeedUpdate::Pointer(_) | FeedUpdate::Withheld(..) => None,
+                FeedUpdate::Deleted(..)
+                | FeedUpdate::Pointer(_)
+                | FeedUpdate::Withheld(..)
+                | FeedUpdate::Notice(..) => None,
             });
             keys.collect()
         }
@@ -159,9 +162,10 @@ impl Proposer {
             let (arrival, moved) = match &mut sent {
                 FeedUpdate::Live(arrival) => (Some(arrival), None),
                 FeedUpdate::PointerAndReplica(arrival, away) => (Some(arrival), Some(*away)),
-                FeedUpdate::Deleted(..) | FeedUpdate::Pointer(_) | FeedUpdate::Withheld(..) => {
-                    (None, None)
-                }
+                FeedUpdate::Deleted(..)
+                | FeedUpdate::Pointer(_)
+                | FeedUpdate::Withheld(..)
+                | FeedUpdate::Notice(..) => (None, None),
             };
             if let Some(arrival) = arrival {
                 if context.as_ref().is_none_or(|(of, _)| *of != tenant) {
@@ -185,7 +189,7 @@ impl Proposer {
     /// Whether a tenant wants copies in this region, as far as this node knows.
     fn wants_copies_here(&self, tenant: TenantId) -> Result<bool, TryError> {
         let settings = self.replication.tenant_replication(tenant)?;
-        let residency = settings.residency.as_ref();
+        let residency = settings.rule.as_ref().map(|rule| &rule.residency);
         Ok(settings.mode != ReplicationMode::None
             && residency.is_some_and(|it| it.gets_copies(self.node.region)))
     }

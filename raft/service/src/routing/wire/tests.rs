@@ -92,6 +92,7 @@ fn requests() -> Vec<Request> {
             known_versions: vec![Version::FIRST],
             timeout: Duration::from_secs(1),
             scope: None,
+            is_cached_load: Added(false),
             unbilled: Added(false),
             revision: None,
         }),

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Lists;
 use crate::error::{NotReadyReason, TryError};
-use crate::regions::homes::LocationQuery;
+use crate::regions::location_query::LocationQuery;
 use crate::routing::deadline::time_left;
 use crate::routing::links::Links;
 use crate::routing::shards::Shard;

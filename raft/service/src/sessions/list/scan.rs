@@ -93,7 +93,9 @@ fn records(
         });
         return records.collect();
     }
-    let rows = view.scan(&Key::Session(tenant, begin), limit)?.into_iter();
+    let rows = view
+        .scan_tenant(&Key::Session(tenant, begin), limit)?
+        .into_iter();
     let own = rows.map_while(|(key, value)| match key {
         Key::Session(owner, session) if owner == tenant => Some((session, value)),
         _ => None,
@@ -108,10 +110,13 @@ fn recently_activated(
     from: SessionKey,
     limit: usize,
 ) -> Result<Vec<(SessionId, Option<Record>)>, StateError> {
-    let landed = shard::pending_redirects(view, from, limit)?.into_iter();
-    let own = landed.take_while(|(owner, ..)| *owner == from.tenant);
-    own.map(|(tenant, session, _)| Ok((session, Record::load(view, tenant, session)?)))
-        .collect()
+    let mut records = Vec::new();
+    for (key, _) in view.scan_tenant(&Key::PendingRedirect(from.tenant, from.session), limit)? {
+        if let Key::PendingRedirect(tenant, session) = key {
+            records.push((session, Record::load(view, tenant, session)?));
+        }
+    }
+    Ok(records)
 }
 
 /// The ids of a tenant's next sessions that are staged in this shard and not served yet.
@@ -121,7 +126,7 @@ fn staged(
     limit: usize,
 ) -> Result<Vec<SessionId>, StateError> {
     let first = Key::StagedSession(from.tenant, from.session);
-    let rows = view.scan(&first, limit)?.into_iter();
+    let rows = view.scan_tenant(&first, limit)?.into_iter();
     let own = rows.map_while(|(key, _)| match key {
         Key::StagedSession(owner, session) if owner == from.tenant => Some(session),
         _ => None,

@@ -6,8 +6,10 @@ use model::name::SessionName;
 use model::shard::{FormerSession, NameBinding};
 use parking_lot::Mutex;
 
-/// Cached names, at most.
-const MAX_NAMES: usize = 100_000;
+/// The capacity of the smallest cache.
+const LEAST_NAMES: usize = 100_000;
+/// A larger one has a name for so many bytes of the cache of documents.
+const DOCUMENT_BYTES_PER_NAME: usize = 2048;
 
 /// A binding, and the name's former sessions. The name gets no more of those while the binding holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,24 +19,38 @@ pub(crate) struct CachedBinding {
 }
 
 /// A bounded cache that keeps what was used lately.
-#[derive(Default)]
-pub(crate) struct NameCache(Mutex<Lru<(TenantId, SessionName), CachedBinding, MAX_NAMES>>);
+pub(crate) struct NameCache {
+    bindings: Mutex<Lru<(TenantId, SessionName), CachedBinding, { usize::MAX }>>,
+    capacity: usize,
+}
 
 impl NameCache {
+    /// The cache of a node that has so many bytes for documents.
+    pub(super) fn new(document_bytes: usize) -> Self {
+        Self {
+            bindings: Mutex::default(),
+            capacity: LEAST_NAMES.max(document_bytes / DOCUMENT_BYTES_PER_NAME),
+        }
+    }
+
     pub(crate) fn get(&self, tenant: TenantId, name: &SessionName) -> Option<CachedBinding> {
         let key = (tenant, name.clone());
-        self.0.lock().get(&key).cloned()
+        self.bindings.lock().get(&key).cloned()
     }
 
     /// Notes a use of a binding.
     pub(super) fn insert(&self, tenant: TenantId, name: &SessionName, binding: CachedBinding) {
         let key = (tenant, name.clone());
-        self.0.lock().insert(key, binding);
+        let mut bindings = self.bindings.lock();
+        bindings.insert(key, binding);
+        if bindings.len() > self.capacity {
+            bindings.evict();
+        }
     }
 
     pub(super) fn remove(&self, tenant: TenantId, name: &SessionName) {
         let key = (tenant, name.clone());
-        self.0.lock().remove(&key);
+        self.bindings.lock().remove(&key);
     }
 }
 
@@ -48,7 +64,7 @@ mod tests {
 
     #[test]
     fn a_name_in_use_stays_while_many_others_come_and_go() {
-        let (cache, tenant) = (NameCache::default(), TenantId(1));
+        let (cache, tenant) = (NameCache::new(256 << 20), TenantId(1));
         let name = |number: usize| number.to_string().parse().unwrap();
         let binding = NameBinding {
             session: SessionId::FIRST,
@@ -62,7 +78,7 @@ mod tests {
             binding,
             former: Vec::new(),
         };
-        for number in 0..3 * MAX_NAMES / 2 {
+        for number in 0..3 * LEAST_NAMES / 2 {
             cache.insert(tenant, &name(number), cached());
             assert_eq!(cache.get(tenant, &name(0)), Some(cached()));
             if number % 1000 == 0 {
@@ -70,6 +86,7 @@ mod tests {
             }
         }
         assert_eq!(cache.get(tenant, &name(1)), None);
+        assert_eq!(cache.get(tenant, &name(20_000)), Some(cached()));
         assert_eq!(cache.get(TenantId(2), &name(0)), None);
     }
 }

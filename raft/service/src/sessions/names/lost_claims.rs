@@ -28,12 +28,18 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 impl Names {
     /// Whether each write of a tenant is in two regions before it is acknowledged, and a lost region acknowledges none.
     pub(super) fn is_synchronous(&self, tenant: TenantId) -> bool {
-        let settings = ReplicationSettings {
-            mode: ReplicationMode::GeoSync,
-            when_silent: SilentSuccessor::Stop,
-            failover: FailoverMode::Automatic,
+        let Ok(Some(record)) = self.node.tenant(tenant) else {
+            return false;
         };
-        matches!(self.node.tenant(tenant), Ok(Some(record)) if record.replication == settings)
+        matches!(
+            record.replication,
+            ReplicationSettings {
+                mode: ReplicationMode::GeoSync,
+                when_silent: SilentSuccessor::Stop,
+                failover: FailoverMode::Automatic,
+                ..
+            }
+        )
     }
 
     /// The losses from which a session's birth region has returned, if a binding can store them.

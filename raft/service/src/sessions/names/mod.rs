@@ -213,7 +213,7 @@ impl Names {
             proposer: Arc::clone(&core.proposer),
             writes: Arc::clone(writes),
             reads: Arc::clone(reads),
-            name_cache: NameCache::default(),
+            name_cache: NameCache::new(core.node.config.cache_bytes),
             is_recovering: AtomicBool::new(false),
         }
     }

@@ -80,7 +80,10 @@ impl Reads {
         loop {
             time_left(deadline)?;
             self.homes.begin_try(key.session, &mut lookup);
-            let group = self.homes.find_group(&self.node.links()?, key).await?;
+            let group = self
+                .homes
+                .find_serving_group(&self.node.links()?, key)
+                .await?;
             match self
                 .router
                 .query_with(self, group, HistoryQuery(key), deadline)

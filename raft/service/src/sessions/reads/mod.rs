@@ -6,6 +6,7 @@
 //! version that the client names, and says how old it may be. If the data of a replica is damaged, another one is
 //! asked.
 
+mod answer;
 pub(crate) mod history;
 mod replica_read;
 pub(crate) mod revisions;
@@ -15,17 +16,14 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use document::Sections;
-use interface::{
-    Consistency, Failure, ReadReply, ReadRequest, Refused, RunPermit, StoredSession, wait_released,
-};
-use model::id::{GroupId, NodeId, SessionKey, Version};
+use interface::{Consistency, Failure, ReadReply, ReadRequest, Refused, RunPermit, wait_released};
+use model::format::Format;
+use model::id::{GroupId, NodeId, SessionKey};
 use model::shard::{Live, Record, ShardHead};
 use tokio::time::Instant;
 
 use crate::billing::activations::Activations;
 use crate::core_parts::Core;
-use crate::encryption::content;
 use crate::error::{NotReadyReason, TryError, from_tick_error};
 use crate::node::local_node::LocalNode;
 use crate::node::permits::{release_if_far, release_when_slow};
@@ -41,7 +39,6 @@ use crate::routing::router::{RemoteCallError, Router, Target};
 use crate::routing::wire::{Reply, Request};
 use crate::sessions::documents::Documents;
 use crate::sessions::session_sizes::SessionSizes;
-use crate::sessions::shard_writer::propose::stored_session;
 use raft_api::log_time::TimeStatus;
 use raft_api::shard::ShardGroup;
 use seen::{Coverage, check_seen, covers};
@@ -149,12 +146,11 @@ impl Reads {
             Ok(None) | Err(TryError::NotReady(_) | TryError::Damaged) => {}
             Err(error) => return Err(error),
         }
-        let asked = request;
         let group = self
             .homes
             .find_group(&links, SessionKey::new(request.tenant, request.session))
             .await?;
-        let mut request = request.clone();
+        let mut consistency = request.consistency;
         if let Some(local) = links.directory.local_replica(group) {
             // The replica here gets half of the time, and leaves the other half for the leader.
             let until = Instant::now() + time_left(deadline)? / 2;
@@ -162,13 +158,18 @@ impl Reads {
                 self.access_log
                     .note_local_use(group, SessionKey::new(request.tenant, request.session));
             }
-            match self.read_here(&local, &request, until, permit).await {
+            match self.read_here(&local, request, until, permit).await {
                 end @ Err(TryError::OTHER_SHARD) => return end,
                 Err(TryError::NotLeader(_) | TryError::NotReady(_) | TryError::Damaged) => {}
                 end => return end,
             }
-            request.consistency = Consistency::Linearizable;
+            consistency = Consistency::Linearizable;
         }
+        let asked = request;
+        let request = ReadRequest {
+            consistency,
+            ..asked.clone()
+        };
         let key = SessionKey::new(request.tenant, request.session);
         let lost = TryError::NotReady(NotReadyReason::Unreachable);
         let _released = release_if_far(&self.node, group, permit);
@@ -203,6 +204,7 @@ impl Reads {
             2 * self.sizes.large_sessions.bytes_of(request.session),
         );
         request.timeout = time_left(until)?;
+        *request.is_cached_load &= self.node.writes_format(Format::CACHED_LOADS) == Ok(true);
         let asked = Instant::now();
         let reply = match self
             .router
@@ -264,7 +266,7 @@ impl Reads {
                 }
                 let activates =
                     !*request.unbilled && self.activations.must_activate(group, &live)?;
-                let answer = self.answer(&view, &live, request, None).await?;
+                let answer = self.answer(group, &view, &live, request, None).await?;
                 // Check again: another region may have taken over in the meantime.
                 self.leases.may_serve(group.id(), live.feed_position)?;
                 // Activate last, because a refused read is not billed.
@@ -311,7 +313,7 @@ impl Reads {
             return Ok(None);
         }
         let age = age.max(self.leases.extra_staleness(live.feed_position)?);
-        let answer = self.answer(&view, &live, request, Some(age)).await?;
+        let answer = self.answer(group, &view, &live, request, Some(age)).await?;
         if self.activations.month_may_be_over(&live) {
             self.activations
                 .active
@@ -359,87 +361,6 @@ impl Reads {
             }
             TimeStatus::Uncertain => Err(TryError::NotLeader(group.leader())),
         }
-    }
-
-    /// Answers a read from a view that has the session.
-    async fn answer(
-        &self,
-        view: &View,
-        live: &Live,
-        request: &ReadRequest,
-        staleness: Option<Duration>,
-    ) -> Result<ReadReply, TryError> {
-        if let Some(at) = live.expires
-            && at <= ShardHead::load(view)?.log_time
-        {
-            let scope = request.scope.as_ref();
-            if scope.is_some_and(|scope| !scope.is_expiry_probe()) {
-                let key = SessionKey::new(request.tenant, request.session);
-                let sealing_key = content::load_key(view, &self.node.keys, key)?;
-                if !content::open_summary(&sealing_key, key, &live.summary)?.is_in(scope) {
-                    return Err(Refused::NotFound.into());
-                }
-            }
-            return Err(Refused::Expired { at }.into());
-        }
-        if let Some(old) = request.revision.filter(|old| *old != live.version) {
-            return Box::pin(self.read_old_version(view, live, request, old)).await;
-        }
-        let unchanged = ReadReply::Unchanged {
-            version: live.version,
-            lacks_answer: live.sharing().lacks_answer,
-            staleness,
-        };
-        let knows = request.known_versions.contains(&live.version);
-        if knows && request.scope.is_none() {
-            return Ok(unchanged);
-        }
-        let key = SessionKey::new(request.tenant, request.session);
-        let plain = self.documents.open(view, key, live).await?;
-        if !plain.sections.summary().is_in(request.scope.as_ref()) {
-            return Err(Refused::NotFound.into());
-        }
-        if knows {
-            return Ok(unchanged);
-        }
-        Ok(ReadReply::Found {
-            stored: Box::new(stored_session(key.session, live, &plain)),
-            staleness,
-        })
-    }
-}
-
-impl Reads {
-    /// Reads an older version. A key with a scope sees it if the session is in that scope now and was then.
-    async fn read_old_version(
-        &self,
-        view: &View,
-        live: &Live,
-        request: &ReadRequest,
-        version: Version,
-    ) -> Result<ReadReply, TryError> {
-        let key = SessionKey::new(request.tenant, request.session);
-        let has = |sections: &Sections| sections.summary().is_in(request.scope.as_ref());
-        if request.scope.is_some() && !has(&self.documents.open(view, key, live).await?.sections) {
-            return Err(Refused::NotFound.into());
-        }
-        let old = self.documents.open_revision(view, key, version).await?;
-        let (written, sections) = old
-            .filter(|(_, sections)| has(sections))
-            .ok_or(Refused::NoRevision)?;
-        let stored = StoredSession {
-            session: request.session,
-            version,
-            created: live.created,
-            updated: written,
-            expires: sections.expires(),
-            sections,
-            lacks_answer: false,
-        };
-        Ok(ReadReply::Found {
-            stored: Box::new(stored),
-            staleness: None,
-        })
     }
 }
 

@@ -140,7 +140,9 @@ impl Reads {
         request: &ReadRequest,
         alone: bool,
     ) -> Result<Option<ReadReply>, TryError> {
-        let mut avoid = Vec::new();
+        let (mut avoid, mut request) = (Vec::new(), request.clone());
+        // The read of a copy counts as no use, and an older node could not decode the flag.
+        *request.is_cached_load = false;
         for _ in 0..NEIGHBORS_ASKED {
             let Target::Node(node) = self.router.leader(links, here, &mut avoid)? else {
                 break;
@@ -173,9 +175,11 @@ impl Reads {
             return Ok(None);
         };
         let live = &copied.live;
-        // The copy lacks what the new home region has written, or the tenant wants no copies any more.
+        let settings = self.replication.tenant_replication(key.tenant)?;
+        // The copy lacks what the new home region has written, or the tenant wants no copy here any more.
         if live.home != copied.pointer.home
-            || self.replication.tenant_replication(key.tenant)?.mode == ReplicationMode::None
+            || settings.mode == ReplicationMode::None
+            || !settings.followed.contains(&live.home)
         {
             return Ok(None);
         }
@@ -212,7 +216,7 @@ impl Reads {
         let Some(age) = age.filter(|_| !live.expires.is_some_and(is_over)) else {
             return Ok(None);
         };
-        let answer = match self.answer(&view, live, request, Some(age)).await {
+        let answer = match self.answer(replica, &view, live, request, Some(age)).await {
             // The session may have got the tag since it was copied.
             Err(TryError::Refused(Refused::NotFound)) => return Ok(None),
             end => end?,

@@ -52,7 +52,7 @@ impl Reads {
         let query = async {
             let group = self
                 .homes
-                .find_group(&self.node.links()?, SessionKey { tenant, session })
+                .find_serving_group(&self.node.links()?, SessionKey { tenant, session })
                 .await?;
             let query = RevisionsQuery(SessionKey { tenant, session });
             self.router

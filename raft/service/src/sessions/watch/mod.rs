@@ -195,7 +195,7 @@ async fn begin(
     let group = watched
         .watches
         .homes
-        .find_group(&links, SessionKey::new(watched.tenant, watched.session))
+        .find_serving_group(&links, SessionKey::new(watched.tenant, watched.session))
         .await?;
     let may_wait = Instant::now() + START_TIMEOUT < deadline + SPLIT_TIMEOUT;
     match links.directory.local_replica(group) {

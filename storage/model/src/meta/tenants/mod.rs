@@ -10,6 +10,7 @@ pub(super) mod plan_copies;
 mod plans;
 mod restore;
 
+pub use copies::{confirmations, unconfirmed};
 pub(super) use create::bootstrap;
 
 use bincode::{Decode, Encode};
@@ -102,10 +103,7 @@ impl TenantCommand {
     pub fn format(&self) -> Format {
         match self {
             Self::PutPlan { plan, .. } => plan.format(),
-            Self::Change {
-                change: TenantChange::Limits(limits),
-                ..
-            } => limits.map_or(Format::OLDEST, |limits| limits.format()),
+            Self::Change { change, .. } => change.format(),
             Self::RestorePlans(plans) => {
                 let plans = plans.0.values().flat_map(|versions| versions.values());
                 let formats = plans.map(Plan::format);
@@ -113,26 +111,14 @@ impl TenantCommand {
             }
             Self::Subscribe(..) => Format::WEBHOOKS,
             Self::Restore(tenant) => tenant.format(),
-            Self::CreateIn { .. }
-            | Self::Change {
-                change: TenantChange::CopiesFollowPlan(_),
-                ..
-            } => Format::PLAN_COPIES,
-            Self::ChangeAll { changes, .. }
-                if changes
-                    .iter()
-                    .any(|change| matches!(change, TenantChange::CopiesFollowPlan(_))) =>
-            {
-                Format::PLAN_COPIES
-            }
-            Self::Change {
-                change: TenantChange::CapRefusesUse(_),
-                ..
-            }
-            | Self::ChangeAll { .. } => Format::PLAN_PERIODS,
+            Self::CreateIn { .. } => Format::PLAN_COPIES,
+            Self::ChangeAll { changes, .. } => changes
+                .iter()
+                .map(TenantChange::format)
+                .fold(Format::PLAN_PERIODS, Format::max),
             Self::RestoreBeforeLedger(tenant, _) => tenant.format().max(Format::LEDGER_EVENTS),
             Self::LedgerRestored(_) | Self::NewCluster => Format::LEDGER_EVENTS,
-            Self::Create { .. } | Self::Change { .. } => Format::OLDEST,
+            Self::Create { .. } => Format::OLDEST,
         }
     }
 }
@@ -170,6 +156,22 @@ pub enum TenantChange {
     CapRefusesUse(bool),
     /// Whether its copies follow its plan. With `false`, the present settings become its own. Since format 16.
     CopiesFollowPlan(bool),
+}
+
+impl TenantChange {
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the first format has all others"
+    )]
+    fn format(&self) -> Format {
+        match self {
+            Self::Limits(Some(limits)) => limits.format(),
+            Self::Replication(copies) => copies.format(),
+            Self::CapRefusesUse(_) => Format::PLAN_PERIODS,
+            Self::CopiesFollowPlan(_) => Format::PLAN_COPIES,
+            _ => Format::OLDEST,
+        }
+    }
 }
 
 /// A tenant's record.
@@ -262,6 +264,7 @@ impl MetaState {
                 self.has_room_for(record.replication, &record.residency)
             }
             TenantChange::Replication(copies) => {
+                copies.check()?;
                 record.replication = *copies;
                 if format >= Format::PLAN_COPIES {
                     record.replication_source = ReplicationSource::Own;

@@ -105,12 +105,12 @@ impl MetaState {
         let keeps_copies = regions.len() > 1
             && wanted.mode != ReplicationMode::None
             && tenant.replication.mode != ReplicationMode::None;
+        if !keeps_copies {
+            return ReplicationSettings::default();
+        }
         ReplicationSettings {
-            mode: if keeps_copies {
-                ReplicationMode::Geo
-            } else {
-                ReplicationMode::None
-            },
+            mode: ReplicationMode::Geo,
+            count: wanted.count,
             ..ReplicationSettings::default()
         }
     }

@@ -16,6 +16,7 @@ const GEO: ReplicationSettings = ReplicationSettings {
 };
 const NONE: ReplicationSettings = ReplicationSettings {
     mode: ReplicationMode::None,
+    count: Added(None),
     ..GEO
 };
 
@@ -168,14 +169,18 @@ fn a_changed_plan_leaves_settings_from_before_the_upgrade_alone() {
     let mut cluster = Cluster::founded(Format(15), 3);
     cluster.make("plain", "payg");
     cluster.make("own", "payg");
-    cluster.set("own", TenantChange::Replication(GEO));
+    let everywhere = ReplicationSettings {
+        count: Added(None),
+        ..GEO
+    };
+    cluster.set("own", TenantChange::Replication(everywhere));
     assert!(cluster.tenant("own").format() <= Format(15));
     cluster.format = Format::NEWEST;
     for (given, expected) in [(Some(SYNC), SYNC), (None, SYNC), (Some(NONE), NONE)] {
         cluster.put_payg(given);
         assert_eq!(
             (cluster.copies("plain"), cluster.copies("own")),
-            (expected, GEO),
+            (expected, everywhere),
             "{given:?}"
         );
     }
@@ -288,17 +293,21 @@ fn a_restore_keeps_own_settings_and_derives_the_others_from_the_restored_plans()
 fn the_new_fields_have_these_bytes_and_need_format_sixteen() {
     let cluster = Cluster::founded(Format::NEWEST, 3);
     let tenant = cluster.tenant("default");
-    assert!(codec::encode(&tenant).ends_with(&[2, 0, 1, 0xFF, 1, 2]));
+    assert!(codec::encode(&tenant).ends_with(&[2, 0, 0xFF, 1, 2, 1, 0xFF, 1, 2]));
     let mut plan = Plans::load(&cluster.state)
         .unwrap()
         .newest("payg")
         .unwrap()
         .clone();
     plan.availability_ppm = None;
-    assert!(codec::encode(&plan).ends_with(&[0xFF, 1, 2, 0, 1, 0, 0, 0, 0, 0]));
+    assert!(codec::encode(&plan).ends_with(&[0xFF, 1, 2, 0, 0xFF, 1, 2, 1, 0, 0, 0, 0, 0]));
     let change = TenantChange::CopiesFollowPlan(true);
     assert_eq!(codec::encode(&change)[..], [6, 14, 1]);
     for command in [
+        TenantCommand::Change {
+            tenant: tenant.id,
+            change: TenantChange::Replication(SYNC),
+        },
         TenantCommand::ChangeAll {
             tenant: tenant.id,
             changes: vec![change.clone()],
@@ -315,4 +324,87 @@ fn the_new_fields_have_these_bytes_and_need_format_sixteen() {
     ] {
         assert_eq!(command.format(), Format(16), "{command:?}");
     }
+}
+
+#[test]
+fn sessions_are_sent_again_only_if_another_region_gets_copies() {
+    let with = |count| {
+        TenantChange::Replication(ReplicationSettings {
+            count: Added(count),
+            ..SYNC
+        })
+    };
+    let mut cluster = Cluster::founded(Format::NEWEST, 5);
+    cluster.make("acme", "payg");
+    for (count, generation) in [(Some(3), 1), (Some(2), 1), (Some(4), 2), (None, 2)] {
+        cluster.set("acme", with(count));
+        assert_eq!(
+            *cluster.tenant("acme").residency.generation,
+            generation,
+            "{count:?}"
+        );
+    }
+    for moving in RecordMove::page(&cluster.state, TenantId(0), 10).unwrap() {
+        cluster.apply(MetaCommand::Records(RecordCommand::Finish(
+            moving,
+            [].into(),
+        )));
+    }
+    cluster.apply(MetaCommand::Phase(PhaseCommand::Leave(region(5))));
+    assert_eq!(
+        ["default", "acme"].map(|name| *cluster.tenant(name).residency.generation),
+        [1, 2]
+    );
+    let stays = |cluster: &Cluster| {
+        cluster
+            .meta()
+            .keeps_region(&cluster.state, region(5))
+            .unwrap()
+            .is_some()
+    };
+    assert!(stays(&cluster));
+    cluster.apply(MetaCommand::ConfirmCopies(cluster.meta().log_time));
+    assert!(!stays(&cluster));
+    let too_few = TenantCommand::Change {
+        tenant: TenantId::DEFAULT,
+        change: with(Some(1)),
+    };
+    assert!(
+        crate::meta::refusal(&cluster.state, &too_few)
+            .unwrap()
+            .is_some()
+    );
+}
+
+#[test]
+fn copies_are_confirmed_in_bounded_commands_that_read_no_other_tenant() {
+    let mut cluster = Cluster::founded(Format::NEWEST, 4);
+    let time = cluster.meta().log_time;
+    cluster.apply(MetaCommand::ConfirmCopies(crate::time::UnixMillis(0)));
+    let names: Vec<_> = (0..300).map(|number| format!("t{number}")).collect();
+    for name in &names {
+        cluster.make(name, "payg");
+        cluster.set(name, pin(&[1, 2, 3]));
+    }
+    cluster
+        .state
+        .put(Key::Tenant(TenantId(9999)), "unreadable".into());
+    Format(15).store(&mut cluster.state);
+    assert_eq!(
+        confirmations(&cluster.state, time).unwrap(),
+        [MetaCommand::ConfirmCopies(time)]
+    );
+    Format::NEWEST.store(&mut cluster.state);
+    let mut steps = Vec::new();
+    for command in confirmations(&cluster.state, time).unwrap() {
+        cluster.apply(command);
+        let waiting = names
+            .iter()
+            .filter(|name| cluster.tenant(name).residency.former.is_some());
+        steps.push((
+            waiting.count(),
+            cluster.meta().records.copies_confirmed == Some(time),
+        ));
+    }
+    assert_eq!(steps, [(44, false), (0, true)]);
 }

@@ -30,10 +30,10 @@ use super::{
 use crate::codec::{self, Blob};
 use crate::format::Format;
 use crate::id::{GroupId, RegionId, SessionId, SessionKey, TenantId};
-use crate::state::{Key, StateError, StateRead, StateWrite};
+use crate::state::{Extent, Key, StateError, StateRead, StateWrite};
 use crate::time::UnixMillis;
 
-/// A command that only clusters with record groups have. Since format 15.
+/// A command that came with record groups. Since format 15.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum RecordStep {
     /// A step of the tenant's move with this number.
@@ -52,6 +52,8 @@ pub enum RecordStep {
     DropPointer(SessionKey, Vec<RegionId>),
     /// In a session's shard: refuses all further tries of a write, unless one was applied.
     Cancel(SessionKey, super::RequestTag),
+    /// Adds the reports of the tenants that this group serves. The outcome has the number of the others. Since format 16.
+    ReportCalls(Vec<super::Report>),
 }
 
 impl RecordStep {
@@ -91,6 +93,8 @@ impl RecordStep {
                 state.put(Key::Head, codec::encode(&head));
             }
             Self::Followed(group, change) => follow::note_followed(state, *group, *change)?,
+            // `apply` takes these apart before.
+            Self::ReportCalls(_) => return Ok(Outcome::Rejected(Rejection::NotFound)),
         }
         Ok(Outcome::Done { changed: 0 })
     }
@@ -132,6 +136,7 @@ fn owners(command: &Command) -> BTreeSet<TenantId> {
             RecordStep::Move(..)
             | RecordStep::Followed(..)
             | RecordStep::Seal
+            | RecordStep::ReportCalls(_)
             | RecordStep::Cancel(..)
             | RecordStep::DropPointer(..) => {
                 return BTreeSet::new();
@@ -147,6 +152,16 @@ pub(super) fn apply(
     command: &Command,
     now: UnixMillis,
 ) -> Result<Outcome, StateError> {
+    if let Command::Records(step) = command
+        && let RecordStep::ReportCalls(reports) = &**step
+    {
+        let mut refused = 0_u32;
+        for report in reports {
+            let outcome = apply(state, &Command::ReportCalls(report.clone()), now)?;
+            refused = refused.saturating_add(matches!(outcome, Outcome::Rejected(_)).into());
+        }
+        return Ok(Outcome::Done { changed: refused });
+    }
     let (owners, mut leaving) = (owners(command), BTreeSet::new());
     for tenant in &owners {
         let Some(custody) = Custody::load(state, *tenant)? else {
@@ -233,8 +248,13 @@ impl<S: StateRead> StateRead for Tracked<'_, S> {
         self.state.get(key)
     }
 
-    fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
-        self.state.scan(from, limit)
+    fn scan_within(
+        &self,
+        extent: Extent,
+        from: &Key,
+        limit: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError> {
+        self.state.scan_within(extent, from, limit)
     }
 }
 

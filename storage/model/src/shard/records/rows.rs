@@ -146,17 +146,8 @@ fn each_row(
     mut from: Key,
     mut take: impl FnMut(Key, Bytes) -> Result<bool, StateError>,
 ) -> Result<Option<Key>, StateError> {
-    let tenant_of = |key: &Key| {
-        if let Key::ChangedRecord(tenant, _) = key {
-            Some(*tenant)
-        } else {
-            owner(key)
-        }
-    };
-    let tenant = tenant_of(&from);
     loop {
-        let mut rows = state.scan(&from, SCAN_ROWS.saturating_add(1))?;
-        rows.retain(|(key, _)| tenant_of(key) == tenant);
+        let mut rows = state.scan_tenant(&from, SCAN_ROWS.saturating_add(1))?;
         let next = rows.split_off(rows.len().min(SCAN_ROWS)).pop();
         for (key, value) in rows {
             if !take(key, value)? {

@@ -107,9 +107,18 @@ pub fn conflicts_of(
     state: &impl StateRead,
     key: SessionKey,
 ) -> Result<Vec<(Version, Conflict)>, StateError> {
-    let found = conflicts(state, key.tenant, key.session, Version::ZERO, MAX_CONFLICTS)?;
-    let own = found.into_iter().take_while(|(of, ..)| *of == key);
-    Ok(own.map(|(_, version, it)| (version, it)).collect())
+    let mut found = Vec::new();
+    for (row, value) in state.scan_tenant(
+        &Key::Conflict(key.tenant, key.session, Version::ZERO),
+        MAX_CONFLICTS,
+    )? {
+        if let Key::Conflict(_, session, version) = row
+            && session == key.session
+        {
+            found.push((version, codec::decode(&value)?));
+        }
+    }
+    Ok(found)
 }
 
 /// A tenant's sessions with conflicts in this shard, in order, at most `limit`. Each row has the session's number of
@@ -126,7 +135,7 @@ pub fn sessions_with_conflicts(
     let mut found: Vec<(SessionId, u32)> = Vec::new();
     let mut next = Some((SessionId::from_bytes([0; 16]), Version::ZERO));
     while let Some((session, version)) = next.take() {
-        let page = state.scan(&Key::Conflict(tenant, session, version), PAGE)?;
+        let page = state.scan_tenant(&Key::Conflict(tenant, session, version), PAGE)?;
         let is_full = page.len() == PAGE;
         for (key, _) in page {
             let Key::Conflict(owner, session, version) = key else {
@@ -150,7 +159,7 @@ pub(in crate::shard) fn has_conflicts(
     state: &impl StateRead,
     session_key: SessionKey,
 ) -> Result<bool, StateError> {
-    let first = state.scan(
+    let first = state.scan_tenant(
         &Key::Conflict(session_key.tenant, session_key.session, Version::ZERO),
         1,
     )?;

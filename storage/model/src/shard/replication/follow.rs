@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::failover::{LostBranch, is_newer, replace_by_remote};
 use super::feed::edit_counts;
 use super::feed_progress::FeedProgress;
-use super::{conflict, copy_content, leave_feed, refresh_position};
+use super::{conflict, copy_content, leave_feed, refresh_position, surplus};
 use crate::format::Format;
 use crate::id::{RegionId, SessionId, SessionKey, ShardId, TenantId, Version};
 use crate::limits::TOMBSTONE_TTL;
@@ -46,6 +46,8 @@ pub enum FeedUpdate {
     /// The session lives in a third region, and this is the last state that the sender had. If the third region is
     /// lost, no other region may have it.
     PointerAndReplica(Box<SessionTransfer>, Moved),
+    /// Like [`Self::Withheld`], but a copy that the receiver still has only gets the pointer. Since format 16.
+    Notice(Moved, Vec<LostBranch>),
 }
 
 /// Changes of another region's shard, in order.
@@ -92,7 +94,7 @@ pub(super) fn remove_replicas(
 }
 
 /// Replaces a copy by a pointer. It expires if the session lives in its birth region, because requests ask there first.
-fn leave_pointer(state: &mut impl StateWrite, key: SessionKey, away: Moved) {
+pub(super) fn leave_pointer(state: &mut impl StateWrite, key: SessionKey, away: Moved) {
     Record::Moved(away).put(state, key);
     if away.home == key.session.birth_region() {
         let due = Due::Tombstone(key.tenant, key.session);
@@ -155,7 +157,10 @@ impl FeedBatch {
             FeedUpdate::Live(arrival) | FeedUpdate::PointerAndReplica(arrival, _) => {
                 arrival.weight().saturating_add(256)
             }
-            FeedUpdate::Deleted(..) | FeedUpdate::Pointer(_) | FeedUpdate::Withheld(..) => 64,
+            FeedUpdate::Deleted(..)
+            | FeedUpdate::Pointer(_)
+            | FeedUpdate::Withheld(..)
+            | FeedUpdate::Notice(..) => 64,
         };
         let weights = self.sessions.iter().map(weight);
         weights.fold(0, usize::saturating_add)
@@ -190,6 +195,10 @@ impl FeedBatch {
                         set_pointer(state, key, *away)?;
                     }
                     took
+                }
+                FeedUpdate::Notice(away, lost) => {
+                    surplus::take_notice(state, key, *away, lost, now, events)?;
+                    Ok(())
                 }
                 FeedUpdate::Withheld(away, lost) => {
                     replace_by_pointer(state, key, *away, lost, now, events)?;
@@ -397,7 +406,7 @@ fn store_deletion(
 }
 
 /// Replaces what the shard has of a session by a pointer to its home region.
-fn replace_by_pointer(
+pub(super) fn replace_by_pointer(
     state: &mut impl StateWrite,
     key: SessionKey,
     away: Moved,
@@ -435,7 +444,7 @@ fn replace_by_pointer(
 }
 
 /// Updates a copy's pointer: the session lives in a third region.
-fn set_pointer(
+pub(super) fn set_pointer(
     state: &mut impl StateWrite,
     key: SessionKey,
     away: Moved,

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `feed.rs` | the changes of this shard, in order |
 //! | `follow.rs` | the copies of sessions that live in other regions |
+//! | `surplus.rs` | regions that are not to have a copy of a session |
 //! | `copy_content.rs` | replaces the stored bodies of a session by those of its home region |
 //! | `feed_progress.rs` | how far the changes of other regions' shards are received |
 //! | `failover.rs` | takeover of a lost region's sessions, and the region's return |
@@ -37,6 +38,7 @@ mod feed_progress;
 mod follow;
 mod lost_content;
 mod replacement;
+mod surplus;
 
 pub use conflict::{Conflict, conflicts, conflicts_of, sessions_with_conflicts};
 pub use failover::{FailoverStep, LostBranch, TakeoverState};
@@ -44,6 +46,7 @@ pub use feed::{FeedPosition, ReplicationCounts, feed_entries, feed_update, withh
 pub use feed_progress::{FeedProgress, followed_shards};
 pub use follow::{FeedBatch, FeedUpdate, SessionReplica};
 pub use replacement::{Holding, ReplacedState, Replacement};
+pub use surplus::{SurplusCopy, notice_update};
 
 pub(super) use conflict::{
     abandon_staged, conflicts_kept_until, has_conflicts, remove_conflicts, remove_key_if_unneeded,
@@ -98,6 +101,8 @@ pub enum ReplicationStep {
     InheritProgress(RegionId, Vec<Split>),
     /// Brings older versions from a region that was lost to their session's home. Since format 16.
     Handover(SessionKey, HandoverStep),
+    /// Removes copies that this region need not keep. Since format 16.
+    RemoveSurplus(Vec<SurplusCopy>),
 }
 
 impl ReplicationStep {
@@ -105,6 +110,7 @@ impl ReplicationStep {
     pub(super) fn weight(&self) -> usize {
         match self {
             Self::ApplyBatch(batch) => batch.weight(),
+            Self::RemoveSurplus(copies) => copies.len().saturating_mul(48),
             Self::Handover(_, step) => step.weight(),
             Self::SetReplication { sessions: key, .. } | Self::RemoveReplicas(key, _) => {
                 key.len().saturating_mul(24)
@@ -137,6 +143,7 @@ impl ReplicationStep {
             Self::RemoveReplicas(sessions, round) => {
                 follow::remove_replicas(state, sessions, *round)?
             }
+            Self::RemoveSurplus(copies) => surplus::remove(state, copies)?,
             Self::Degraded(tenants) => feed::count_degraded(state, tenants, now)?,
             Self::RoundCleared(shard, round) => {
                 feed_progress::round_cleared(state, shard.0, shard.1, *round)?

@@ -174,7 +174,7 @@ pub(super) fn acknowledge(
     now: UnixMillis,
 ) -> Result<(), StateError> {
     let mut head = Head::load(state, tenant)?;
-    for (row, _) in state.scan(&Key::SessionEvent(tenant, 0), BATCH_EVENTS)? {
+    for (row, _) in state.scan_tenant(&Key::SessionEvent(tenant, 0), BATCH_EVENTS)? {
         if row <= Key::SessionEvent(tenant, upto) {
             state.delete(row);
             head.pending = head.pending.saturating_sub(1);
@@ -221,7 +221,7 @@ impl SessionEvent {
     /// # Errors
     /// When the state cannot be read.
     pub fn batch(state: &impl StateRead, tenant: TenantId) -> Result<Vec<Self>, StateError> {
-        let rows = state.scan(&Key::SessionEvent(tenant, 0), BATCH_EVENTS)?;
+        let rows = state.scan_tenant(&Key::SessionEvent(tenant, 0), BATCH_EVENTS)?;
         let own = rows
             .iter()
             .take_while(|(row, _)| *row <= Key::SessionEvent(tenant, u64::MAX));

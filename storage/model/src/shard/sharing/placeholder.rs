@@ -103,7 +103,7 @@ pub(in crate::shard) fn remove_first_of_tenant(
     tenant: TenantId,
 ) -> Result<(), StateError> {
     let first = Key::Placeholder(tenant, SessionId::from_bytes([0; 16]));
-    for (row, _) in state.scan(&first, MAX_REMOVALS)? {
+    for (row, _) in state.scan_tenant(&first, MAX_REMOVALS)? {
         if let Key::Placeholder(owner, session) = row
             && owner == tenant
         {

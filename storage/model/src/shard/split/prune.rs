@@ -9,7 +9,7 @@ use crate::format::Format;
 use crate::id::{SessionId, SessionKey, TenantId, Version};
 use crate::placement::SlotRange;
 use crate::shard::erase::destroy;
-use crate::state::{Due, Key, StateError, StateRead, StateWrite};
+use crate::state::{Due, Extent, Key, StateError, StateRead, StateWrite};
 use crate::time::UnixMillis;
 
 /// Rows that one command reads.
@@ -72,8 +72,13 @@ impl<S: StateRead> StateRead for WithoutCounters<'_, S> {
         self.0.get(key)
     }
 
-    fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
-        self.0.scan(from, limit)
+    fn scan_within(
+        &self,
+        extent: Extent,
+        from: &Key,
+        limit: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError> {
+        self.0.scan_within(extent, from, limit)
     }
 }
 

@@ -10,7 +10,7 @@ use super::{SplitState, Stage, counts};
 use crate::format::Format;
 use crate::id::{RegionId, SessionId, Slot};
 use crate::placement::SlotRange;
-use crate::state::{Key, StateError, StateRead, StateWrite};
+use crate::state::{Extent, Key, StateError, StateRead, StateWrite};
 
 /// Rows that a scan reads at a time once it has met one of another shard.
 const SKIPPING_ROWS: usize = 128;
@@ -33,8 +33,13 @@ impl<S: StateRead> StateRead for OwnView<S> {
         self.state.get(key)
     }
 
-    fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
-        scan_own(&self.state, self.slots, from, limit)
+    fn scan_within(
+        &self,
+        extent: Extent,
+        from: &Key,
+        limit: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError> {
+        scan_own(&self.state, self.slots, extent, from, limit)
     }
 }
 
@@ -45,12 +50,13 @@ fn is_foreign(slots: SlotRange, key: &Key) -> bool {
 fn scan_own(
     state: &impl StateRead,
     slots: SlotRange,
+    extent: Extent,
     from: &Key,
     limit: usize,
 ) -> Result<Vec<(Key, Bytes)>, StateError> {
     let (mut own, mut from, mut seen, mut asked) = (Vec::new(), *from, None, limit);
     while own.len() < limit {
-        let rows = state.scan(&from, asked)?;
+        let rows = state.scan_within(extent, &from, asked)?;
         let (is_last_page, last) = (rows.len() < asked, rows.last().map(|(key, _)| *key));
         for (key, value) in rows.into_iter().filter(|(key, _)| Some(*key) != seen) {
             if slot_of_row(&key, &value)?.is_none_or(|slot| slots.contains(slot)) {
@@ -145,10 +151,15 @@ impl<S: StateRead> StateRead for OwnState<'_, S> {
         self.state.get(key)
     }
 
-    fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
+    fn scan_within(
+        &self,
+        extent: Extent,
+        from: &Key,
+        limit: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError> {
         match self.slots {
-            Some(slots) => scan_own(self.state, slots, from, limit),
-            None => self.state.scan(from, limit),
+            Some(slots) => scan_own(self.state, slots, extent, from, limit),
+            None => self.state.scan_within(extent, from, limit),
         }
     }
 }

@@ -102,3 +102,32 @@ fn unbooked_activations_are_read_in_pages() {
     let all = unbooked_activations(&shard.state, None, None, 100).expect("memory does not fail");
     assert_eq!((read.len(), &read), (5, &all));
 }
+
+#[test]
+fn a_batch_counts_once_and_leaves_out_only_the_tenants_that_have_moved() {
+    use crate::shard::records::{MoveAction, RecordStep};
+
+    let (mut shard, moved) = (shard(), TenantId(999));
+    let [from, to] = [0, 256].map(crate::id::GroupId::Records);
+    for action in [MoveAction::Leave { from, to }, MoveAction::Freeze] {
+        let step = RecordStep::Move(moved, 1, action);
+        assert_done(&shard.apply(Command::Records(Box::new(step))), 1);
+    }
+    let reports = [moved, TENANT].map(|tenant| Report {
+        tenant,
+        reporter: 1,
+        minute: minute_of(shard.now),
+        counted: CallCounts {
+            total: 3,
+            ..CallCounts::default()
+        },
+    });
+    for _ in 0..2 {
+        let step = RecordStep::ReportCalls(reports.to_vec());
+        assert_done(&shard.apply(Command::Records(Box::new(step))), 1);
+    }
+    let day = Day::of(shard.now);
+    let days = |tenant| daily_calls(&shard.state, tenant, day, day).unwrap();
+    assert_eq!(days(TENANT), [(day, reports[1].counted.clone())]);
+    assert_eq!(days(moved), []);
+}

@@ -12,7 +12,13 @@ fn a_wrapped_key_is_replaced_only_if_it_is_the_expected_one() {
         let (_, created) = shard.create(session, content("x"));
         assert_written(&created);
     }
-    let from = FIRST_KEY;
+    assert!(
+        wrapped_keys(&shard.state, FIRST_KEY, 10)
+            .unwrap()
+            .is_empty(),
+        "another tenant"
+    );
+    let from = SessionKey::new(TENANT, SessionId::FIRST);
     let all = wrapped_keys(&shard.state, from, 10).expect("memory does not fail");
     let ids: Vec<SessionId> = all.iter().map(|(_, session, _)| *session).collect();
     assert_eq!(ids, [first, second]);

@@ -399,3 +399,29 @@ fn a_restored_session_has_later_epochs_after_each_loss_of_its_region() {
         assert_eq!(promoted, distances);
     }
 }
+
+#[test]
+fn a_surplus_copy_that_was_sent_again_is_not_removed() {
+    let (mut world, session) = World::with_session();
+    let key = SessionKey::new(TENANT, session);
+    let received = |world: &mut World| {
+        world.stream_all(0, 2);
+        let Some(Record::Replica(copy)) = world.shards[2].record(session) else {
+            panic!("no copy")
+        };
+        SurplusCopy::of(key, &copy)
+    };
+    let first = received(&mut world);
+    assert!(!first.is_covered_by(&world.shards[1].state).unwrap());
+    world.stream_all(0, 1);
+    assert!(first.is_covered_by(&world.shards[1].state).unwrap());
+    world.shards[0].apply(Command::Replicate(ReplicationStep::SetReplication {
+        sessions: vec![key],
+        replication_kind: ReplicationKind::Leased,
+        resend: true,
+    }));
+    for (copy, removed) in [(first, 0), (received(&mut world), 1)] {
+        let step = ReplicationStep::RemoveSurplus(vec![copy]);
+        assert_done(&world.shards[2].apply(Command::Replicate(step)), removed);
+    }
+}

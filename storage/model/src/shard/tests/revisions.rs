@@ -85,7 +85,12 @@ impl StateRead for OnlyByKey {
         self.0.get(key)
     }
 
-    fn scan(&self, from: &Key, _: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
+    fn scan_within(
+        &self,
+        _: state::Extent,
+        from: &Key,
+        _: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError> {
         panic!("a scan from {from:?} passes all that was removed there");
     }
 }

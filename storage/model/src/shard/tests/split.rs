@@ -393,11 +393,34 @@ impl StateRead for Counting {
         self.0.get(key)
     }
 
-    fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
-        let rows = self.0.scan(from, limit)?;
+    fn scan_within(
+        &self,
+        extent: state::Extent,
+        from: &Key,
+        limit: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError> {
+        let rows = self.0.scan_within(extent, from, limit)?;
         self.1.set(self.1.get().saturating_add(rows.len()));
         Ok(rows)
     }
+}
+
+#[test]
+fn the_keys_of_a_tenant_are_found_without_reading_those_of_others() {
+    use crate::tenant::{ApiKey, KeyHash, KeyId};
+    let mut state = MemoryState::default();
+    for tenant in (0..100).map(TenantId) {
+        state.put(
+            Key::ApiKeyHash(tenant, KeyId([1; 8])),
+            codec::encode(&KeyHash([1; 32])),
+        );
+    }
+    let state = Counting(state, 0.into());
+    assert_eq!(
+        ApiKey::hashes_of(&state, TenantId(3), 1000).unwrap().len(),
+        1
+    );
+    assert_eq!(state.1.get(), 1);
 }
 
 #[test]

@@ -108,7 +108,7 @@ impl Queue {
             return Ok(found);
         }
         let from = Key::WebhookDelivery(self.tenant, self.number, self.first_due, 0);
-        for (key, value) in state.scan(&from, limit)? {
+        for (key, value) in state.scan_tenant(&from, limit)? {
             if let Key::WebhookDelivery(tenant, queue, due, number) = key
                 && (tenant, queue) == (self.tenant, self.number)
             {

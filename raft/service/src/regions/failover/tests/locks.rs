@@ -283,3 +283,19 @@ async fn in_format_15_a_takeover_ends_every_lock() {
     let result = users.until_decided(sessions[0], lock, change()).await;
     assert_eq!(result, Err(LOCK_LOST));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_survives_a_takeover_at_first_use() {
+    let (users, sessions) = Clients::with_held_takeover(FakeRegions::new([1.0; 3]), STRICT).await;
+    let lock = users.wait_for_lock(US, sessions[0], SECOND * 10).await;
+    users.regions.kill(EU);
+    until_passed(SECOND * 30).await;
+    let refused = users.write(AP, sessions[0], 2).await;
+    assert!(matches!(
+        refused,
+        Err(Failure::Refused(Refused::Sharing(
+            SharingRefusal::Locked { .. }
+        )))
+    ));
+    users.as_holder(sessions[0], lock, change()).await.unwrap();
+}

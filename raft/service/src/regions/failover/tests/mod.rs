@@ -6,6 +6,7 @@
 //! | `leases.rs` | leases alone, on clocks that run too fast or too slow |
 //! | `cut_off.rs` | a region is cut off at any moment |
 //! | `successor.rs` | what a successor has, and a region that returns |
+//! | `first_use.rs` | sessions are served before the takeover is complete |
 //! | `versions.rs` | good versions after a takeover, and the whole history after the return |
 //! | `isolated_keys.rs` | for how long an isolated region accepts API keys |
 //! | `quorum.rs` | all regions are isolated |
@@ -18,7 +19,9 @@
 //! | `permits.rs` | requests release their run permits while they wait for other regions |
 //! | `pins.rs` | a region is lost while a tenant's regions change |
 //! | `plans.rs` | tenants with the copies of their plans, also new ones during a loss |
+//! | `copy_counts.rs` | two copies in five regions |
 //! | `reads.rs` | old pointers, damaged copies, regions that do not answer |
+//! | `record_spread.rs` | several record groups of the same regions, and batches of call reports |
 //! | `refusals.rs` | what a node can tell a refused client: regions that are away, and why a key has ended |
 //! | `spending_caps.rs` | a spending cap holds over all regions |
 //! | `session_limits.rs` | a limit of live sessions counts older ones in all regions |
@@ -38,8 +41,10 @@ mod acknowledged;
 mod activity;
 mod claims;
 mod continuity;
+mod copy_counts;
 mod cut_off;
 mod expiry;
+mod first_use;
 mod giving_way;
 mod isolated_keys;
 mod leases;
@@ -55,6 +60,7 @@ mod pins;
 mod plans;
 mod quorum;
 mod reads;
+mod record_spread;
 mod records;
 mod refusals;
 mod removal;
@@ -128,6 +134,7 @@ const fn replication(mode: ReplicationMode, failover: FailoverMode) -> Replicati
     ReplicationSettings {
         mode,
         when_silent: SilentSuccessor::Degrade,
+        count: model::tagged::Added(None),
         failover,
     }
 }
@@ -142,6 +149,7 @@ const SYNC_AUTOMATIC: ReplicationSettings =
 const STRICT: ReplicationSettings = ReplicationSettings {
     mode: ReplicationMode::GeoSync,
     when_silent: SilentSuccessor::Stop,
+    count: model::tagged::Added(None),
     failover: FailoverMode::Automatic,
 };
 

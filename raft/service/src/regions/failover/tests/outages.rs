@@ -21,7 +21,7 @@ impl Clients {
                     ..CallCounts::default()
                 },
             };
-            self.regions.tenancy(from).report(report).await.unwrap();
+            assert_eq!(self.regions.tenancy(from).report(vec![report]).await, []);
             until_passed(Duration::from_mins(1)).await;
         }
     }

@@ -363,3 +363,17 @@ async fn a_region_leaves_with_all_sessions_once_a_split_that_was_under_way_has_e
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_further_record_group_outlives_a_region() {
+    let (users, _) = Clients::new(NO_COPIES, &[]).await;
+    let named = users.until_saved(EU, "shop").await;
+    let billed = users.billed(EU).await;
+    users.spread(2).await;
+    users.until_spread().await;
+    users.act(US, "eu", RegionAction::Remove).await.unwrap();
+    users.until_eu_is_gone(&[GroupId::Records(256)]).await;
+    users.regions.kill(EU);
+    assert_eq!(users.until_saved(AP, "shop").await, named);
+    assert_eq!(users.billed(AP).await, billed);
+}

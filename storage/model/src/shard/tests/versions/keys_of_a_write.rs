@@ -17,7 +17,12 @@ impl StateRead for Counting<'_> {
         self.state.get(key)
     }
 
-    fn scan(&self, from: &Key, _: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
+    fn scan_within(
+        &self,
+        _: state::Extent,
+        from: &Key,
+        _: usize,
+    ) -> Result<Vec<(Key, Bytes)>, StateError> {
         panic!("a write scans from {from:?}");
     }
 }

@@ -113,13 +113,13 @@ impl Account {
             total,
             ..CallCounts::default()
         };
-        done(self.store.report(Report {
+        let sent = self.store.report(vec![Report {
             tenant: self.tenant,
             reporter,
             minute,
             counted,
-        }))
-        .unwrap();
+        }]);
+        assert_eq!(done(async { Ok(sent.await) }), Ok(Vec::new()));
     }
 
     fn invoice(&self, month: &str) -> Invoice {
