@@ -185,6 +185,8 @@ impl World {
             // The nodes that know the new table may be dead in a moment.
             drop(self.lab.table(awaited.region));
             self.trace_fault(format!("{split:?} is at {step:?}: {:?}", awaited.strike));
+            // A copied machine needs a calm cluster (`machine_copies.rs`).
+            self.end_copies();
             self.strike(&awaited, split, step);
         } else if awaited
             .deadline
