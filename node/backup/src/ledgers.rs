@@ -95,7 +95,11 @@ pub(crate) async fn back_up(
     base: Option<&BackupSet>,
     groups: &mut [Group],
 ) -> Result<BTreeMap<String, Ledgers>, Problem> {
-    let tenants = read_tenants(source).await?;
+    let tenants = if source.has_moves() {
+        Some(read_tenants(source).await?)
+    } else {
+        None
+    };
     for group in &mut *groups {
         let Some(shard) = source.founding_shard(&group.group) else {
             continue;
@@ -120,7 +124,9 @@ pub(crate) async fn back_up(
             unread.retain(|group| !records.contains_key(&group.group));
         }
     }
-    if source.has_moves() && source.missing().is_none() {
+    if let Some(tenants) = tenants
+        && source.missing().is_none()
+    {
         check_complete(
             place,
             Tenants::read(tenants.frames.into())?,

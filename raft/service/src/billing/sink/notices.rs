@@ -256,6 +256,8 @@ impl Notices {
 
     /// Gives a tenant's new marks and closed invoices to their receivers. Returns the tenant if that fails.
     async fn visit(&self, group: &Arc<dyn ShardGroup>, tenant: TenantId) -> Option<TenantId> {
+        // A visit may wait for nothing, and after a month's close all tenants are due.
+        tokio::task::coop::consume_budget().await;
         let marked = Box::pin(self.mark(group, tenant)).await;
         // A restored tenant may bring closed months.
         let closed = Box::pin(self.close(group, tenant)).await;
