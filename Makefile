@@ -147,7 +147,6 @@ figures: ## Measure the promises at full length, alone on the machine (one to tw
 	KILLS=20 SESSIONS=100000 cargo test -p chaos-tests --test chaos -- --nocapture --include-ignored all_killed::
 	cargo test -p chaos-tests --test chaos -- --nocapture --include-ignored wiped_disk::
 	cargo test -p node --test node -- --nocapture --ignored bill::
-	cargo test -p node --test node -- --nocapture --ignored many_tenants::
 	cargo test -p chaos-tests --test chaos -- --nocapture idle_connections::
 	cargo test -p chaos-tests --test chaos -- --nocapture --ignored a_sick_follower
 	cargo test -p model --lib -- --nocapture --ignored rebalance::plan::
@@ -162,6 +161,7 @@ figures: ## Measure the promises at full length, alone on the machine (one to tw
 	cargo test -p chaos-tests --test chaos -- --nocapture --include-ignored --test-threads=1 large_body:: || failed=1; \
 	cargo test -p chaos-tests --test chaos -- --nocapture --ignored scenarios_local::abuse:: || failed=1; \
 	cargo test -p chaos-tests --test chaos -- --nocapture --ignored rewrites:: || failed=1; \
+	cargo test -p node --test node -- --nocapture --ignored many_tenants:: || failed=1; \
 	exit $$failed
 
 million: ## Store 1,000,000 sessions and measure the memory; back as many up under load, and put them back (an hour and 30 GB of disk, given back)
