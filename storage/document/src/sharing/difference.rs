@@ -1,6 +1,9 @@
 //! How a save differs from the stored state of one site, or of one group as a whole.
 
+use std::collections::BTreeMap;
+
 use super::entry::{Entry, Login};
+use super::renewal::Remainder;
 
 /// A site, and what the save has of it.
 pub(super) struct Member<'a> {
@@ -42,8 +45,8 @@ pub(super) struct Difference {
     pub(super) changes_content: bool,
     /// Whether a member, or its credentials, would be removed.
     pub(super) removes: bool,
-    /// The failing hosts for which the save has no new login.
-    pub(super) still_failing: Vec<String>,
+    /// The failing hosts for which the save has no clear new login.
+    pub(super) still_failing: BTreeMap<String, Remainder>,
 }
 
 impl Difference {

@@ -1,5 +1,7 @@
 //! Decides which failing hosts a new login is for. One at staging must not end the failure of production.
 
+use std::collections::BTreeMap;
+
 use super::difference::{Difference, Member};
 use super::entry::Entry;
 use super::hosts::Host;
@@ -7,6 +9,15 @@ use super::table::SiteTable;
 use crate::error::DocumentError;
 use crate::sections::Sections;
 use crate::site::{HostDigests, SiteDigest, digests_by_host};
+
+/// What a save leaves of a host's failure.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Remainder {
+    /// The host has no new login.
+    Failure,
+    /// The new login may be that of another host.
+    Doubt,
+}
 
 /// The hosts on both sides of a save. Empty unless a host is failing.
 #[derive(Default)]
@@ -30,7 +41,7 @@ impl Renewal {
         })
     }
 
-    /// The failing hosts of a site or group whose login the save does not renew.
+    /// The failing hosts of a site or group whose login the save does not clearly renew.
     ///
     /// A host's login is its own credentials and the cookies of its domain. A host without any has it at an API or an
     /// identity provider, so at any host that is not known to have a login of its own.
@@ -38,13 +49,13 @@ impl Renewal {
         &self,
         members: &[Member<'_>],
         difference: &Difference,
-    ) -> Vec<String> {
+    ) -> BTreeMap<String, Remainder> {
         // The save removes the site, or repeats its login. Neither is about one host.
         if self.offered.is_empty()
             || difference.offered.content.is_none()
             || !difference.changes_content
         {
-            return Vec::new();
+            return BTreeMap::new();
         }
         let by_credentials = difference.offered.credentials.is_some() && difference.changes_login();
         let login = |digest: &SiteDigest| {
@@ -66,31 +77,50 @@ impl Renewal {
                 }
             }
         }
-        let has_own_login = |holder: &str| {
-            let mut known = entries().flat_map(|entry| &entry.details().hosts);
-            known.any(|host| applies(holder, host))
-        };
-        let is_renewed = |host: &Host| {
-            if present.iter().any(|holder| applies(holder, host)) {
-                changed.iter().any(|holder| applies(holder, host))
-            } else {
-                changed.iter().any(|holder| !has_own_login(holder))
+        let known = entries().flat_map(named).map(|host| {
+            let has_own = present.iter().any(|holder| applies(holder, host));
+            (host, has_own)
+        });
+        let known: Vec<_> = known.collect();
+        let mut left: BTreeMap<_, _> = entries()
+            .flat_map(failing)
+            .map(|host| (host.name.clone(), Remainder::Failure))
+            .collect();
+        for holder in changed {
+            let is_claimed = known.iter().any(|(host, _)| applies(holder, host));
+            let users: Vec<_> = known
+                .iter()
+                .filter(|(host, has_own)| applies(holder, host) || !(is_claimed || *has_own))
+                .map(|(host, _)| &host.name)
+                .collect();
+            for name in &users {
+                if users.iter().all(|other| bare(other) == bare(name)) {
+                    left.remove(*name);
+                } else if let Some(remainder) = left.get_mut(*name) {
+                    *remainder = Remainder::Doubt;
+                }
             }
-        };
-        let left = entries().flat_map(failing).filter(|host| !is_renewed(host));
-        left.map(|host| host.name.clone()).collect()
+        }
+        left
     }
 }
 
-/// The failing hosts of a site, without the record for the site as a whole.
-fn failing(entry: &Entry) -> impl Iterator<Item = &Host> {
+/// The hosts of a site, without the record for the site as a whole.
+fn named(entry: &Entry) -> impl Iterator<Item = &Host> {
     let hosts = entry.details().hosts.iter();
-    hosts.filter(|host| host.is_failing && !host.name.is_empty())
+    hosts.filter(|host| !host.name.is_empty())
 }
 
-/// Whether a host gets what is stored for `holder`. Clients keep one record for a host with and without `www`.
+fn failing(entry: &Entry) -> impl Iterator<Item = &Host> {
+    named(entry).filter(|host| host.is_failing)
+}
+
+/// Clients keep one record for a host with and without `www`.
+fn bare(name: &str) -> &str {
+    name.trim_start_matches('.').trim_start_matches("www.")
+}
+
+/// Whether a host gets what is stored for `holder`.
 fn applies(holder: &str, host: &Host) -> bool {
-    let [one, other] =
-        [holder.trim_start_matches('.'), &host.name].map(|name| name.trim_start_matches("www."));
-    one == other || (holder.starts_with('.') && host.name.ends_with(holder))
+    bare(holder) == bare(&host.name) || (holder.starts_with('.') && host.name.ends_with(holder))
 }

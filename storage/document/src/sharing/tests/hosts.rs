@@ -74,9 +74,9 @@ fn a_new_login_ends_only_the_failures_of_the_hosts_that_it_is_for() {
         ("www.a~one staging.a~one", "www.a~two staging.a~one", true),
         ("staging.a=1 b=1", "staging.a=2 b=2", false),
         (".a=1", ".a=1 staging.a=1", false),
-        (".a=1 www.a=1", ".a=2 www.a=1", true),
+        (".a=1 www.a=1", ".a=2 www.a=2", true),
         ("a=1", "a=2", true),
-        ("api.a=1 www.a~dark", "api.a=2 www.a~dark", true),
+        ("api.a=1 staging.a=1", "api.a=2 staging.a=1", true),
         ("www.a=1 b=1", "b=1", true),
     ] {
         for by_site in [None, Some(&new_login)] {
@@ -102,7 +102,25 @@ fn only_a_cookie_for_the_whole_domain_renews_its_subdomains() {
 
     session.see(false, checked(LIVE));
     session.put(".a=3");
-    assert!(session.failing().is_empty());
+    assert_eq!(session.status(A).health, Health::Unknown);
+}
+
+#[test]
+fn a_new_login_that_may_be_for_either_host_leaves_a_doubt_until_each_has_worked() {
+    for (before, after) in [(".a=1", ".a=2"), ("api.a=1 test.a=1", "api.a=1 test.a=2")] {
+        let mut session = Session::with(before);
+        session.see(false, checked(LIVE));
+        session.see(false, checked(STAGING));
+        session.put(after);
+        assert_eq!(session.see(true, checked(STAGING)), Health::Unknown);
+        assert_eq!(session.failing(), [LIVE]);
+        assert_eq!(session.see(true, inferred(LIVE)), Health::Ok);
+
+        let mut alone = Session::with(before);
+        alone.see(false, checked(LIVE));
+        alone.put(after);
+        assert!(alone.failing().is_empty());
+    }
 }
 
 #[test]
