@@ -254,3 +254,10 @@ test('the documented browser has the login', RARE, async (t) => {
   const result = await client.callTool({ name: 'browser_navigate', arguments: { url: site.url } });
   assert.deepEqual(site.visits.at(-1), ['cookies'], JSON.stringify([result, heard]));
 });
+
+test('the command renews a stored identity provider, as the window does', async (t) => {
+  const { call } = await connect(t);
+  await psp.save('provided', [{ name: 'sid', value: 'old', domain: 'sso.example', path: '/' }]);
+  const { command } = await call('request_login', { name: 'provided', url: URL_OF_SHOP });
+  assert.match(command, /login --renew-providers --sites 'shop.example' /);
+});

@@ -92,7 +92,8 @@ describe('a login by hand', { skip: RARE.skip }, () => {
 
   test('renews a provider that only --sites has added, without making a group', RARE, async (t) => {
     const { site, logIn } = await scene(t);
-    for (const words of [[site.at('shop'), ...UNTIL, '--sites', 'shop.localhost,id.localhost'], []]) {
+    const renewals = [[], ['--renew-providers', '--sites', 'shop.localhost']];
+    for (const words of [[site.at('shop'), ...UNTIL, '--sites', 'shop.localhost,id.localhost'], ...renewals]) {
       await (await logIn(words)).ends(0, /Saved shop\.localhost, id\.localhost as/);
     }
     await (await logIn(['--sites', 'shop.localhost'])).ends(0, /Saved shop\.localhost as/);

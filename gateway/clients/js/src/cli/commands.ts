@@ -31,6 +31,7 @@ export function register(program: Command): void {
     .description('Log in by hand in a new window, and save the login. The URL defaults to the stored page')
     .option('--until <selector>', 'save, without a question, as soon as a page shows this, such as "text=Sign out" ' +
       '(default: the one stored for this host)')
+    .option('--renew-providers', 'with --sites, also save the stored sites through which the login leads')
     .addOption(new Option('--from-cdp <address>', 'take the sites from a running browser').conflicts('browser'))
     .addOption(new Option('--from-file <file>', 'take the sites from the file that a failed save has left')
       .conflicts(['until', 'browser', 'fromCdp']))

@@ -28,7 +28,7 @@ export interface LoginOptions {
   /** The sites to save. Default: that of the URL, with the others of its stored group. */
   sites?: string[];
   /** Whether a renewal also saves the stored sites through which it has led. Default: only without `sites`. */
-  renewsProviders?: boolean;
+  renewProviders?: boolean;
   /** A selector that shows that the person is logged in. Default: the stored one. Without any, it is a guess. */
   until?: string;
   /** A glob for the URL of the refresh request. It is stored with the sites. */
@@ -131,7 +131,7 @@ export async function logInByHand(
     tell(`The stored selector ${until} did not confirm the login. If the site has changed, give a new --until.`);
   }
   const needs = named ? undefined : withNeeded(found, wanted, stored.sites);
-  const renewed = (options.renewsProviders ?? !named) ? storedProviders(found, siteAt(home), stored.sites) : [];
+  const renewed = (options.renewProviders ?? !named) ? storedProviders(found, siteAt(home), stored.sites) : [];
   const joined = needs?.joined.filter((site) => !renewed.includes(site)) ?? [];
   if (needs?.note && !renewed.includes(needs.provider ?? '')) tell(needs.note);
   let chosen = [...new Set([...(needs?.chosen ?? wanted), ...renewed])];

@@ -25,8 +25,9 @@ export function checked({ name, url, sites = [] }: Wanted): Required<Wanted> {
 }
 
 /** The command for sh, zsh, fish and PowerShell that carries out a checked request. */
-export function commandFor({ name, url, sites }: Required<Wanted>): string {
+export function commandFor({ name, url, sites }: Required<Wanted>, renewProviders = false): string {
   const words = ['--sites', `'${sites.join()}'`, ...(name.startsWith('-') ? ["'--'"] : []), `'${name}'`, `'${url}'`];
+  if (renewProviders) words.unshift('--renew-providers');
   const command = `${PROGRAM} login ${words.join(' ')}`;
   // cmd.exe does not know single quotes. It refuses a line that begins with PowerShell's call operator.
   // Without the braces, the npx.ps1 of npm 10.9.3 would take the operator for its own name, and run `npx px`.

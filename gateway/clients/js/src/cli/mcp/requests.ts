@@ -70,7 +70,8 @@ export class LoginRequests {
     const { name, url, sites: named } = checked(wanted);
     const before = await this.#inspect(name);
     const sites = before.withGroups(named);
-    const command = commandFor(checked({ name, url, sites }));
+    const hasOtherSites = before.names.some((site) => before.status(site).stored && !sites.includes(site));
+    const command = commandFor(checked({ name, url, sites }), hasOtherSites);
     const request: LoginRequest = { name, url, site: siteAt(url), command, before };
     const all = [...this.#requests.values()];
     const open = all.filter(({ window }) => window !== undefined);
@@ -120,7 +121,7 @@ export class LoginRequests {
         say(line);
         shown();
       };
-      const options = { sites, renewsProviders: true, tell, signal: this.#closing.signal };
+      const options = { sites, renewProviders: true, tell, signal: this.#closing.signal };
       request.window = logInByHand(this.psp(), request.name, url, options)
         .then((saved) => ({ saved }), (error: Error) => ({ error }))
         .then((result) => {
