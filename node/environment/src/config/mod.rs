@@ -198,8 +198,8 @@ impl SecretFiles {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct StorageLimits {
-    /// Memory for the caches and the write buffers of all shards together, at least `16MiB`. Default: `128MiB`, plus a
-    /// sixteenth of the memory beyond 1 GiB that the cgroup or the machine has. Set it if several nodes share a machine.
+    /// Memory for all shards' caches and write buffers, at least `16MiB`. Default: `128MiB`, plus a
+    /// sixteenth of the cgroup's or machine's memory beyond 1 GiB. Set it if nodes share a machine.
     pub memory: Option<ByteSize>,
     /// Memory for decrypted documents and the responses to loads. Default: `96MiB`, plus seven sixteenths of
     /// the memory beyond 1 GiB unless `memory` is set.
