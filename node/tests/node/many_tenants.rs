@@ -1,6 +1,7 @@
 //! Measures backups and a month's close with few and with many tenants, and the loads of a login meanwhile.
 //!
-//! `TENANTS` has the two counts, as in `5000,50000`. Each tenant has an API key and a login.
+//! `TENANTS` has the two counts, as in `5000,50000`. Each tenant has an API key and a login. `PSPD_PROGRAM` is the path of
+//! another build.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,8 +18,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::bill::ahead_of_the_end;
+use crate::support::PSPD;
 use crate::support::clients::{Clients, ok, succeeded};
-use crate::support::dev;
 use crate::usage_sink::{listen, request};
 
 /// What is left of the month at the start. The test skips the rest, which each invoice then counts as an outage.
@@ -121,7 +122,8 @@ async fn with_tenants(count: usize) -> [Measured; 3] {
     let (sender, mut billed) = watch::channel(BTreeSet::new());
     let (setting, _sink) = listen(move |stream| take_invoices(stream, sender.clone())).await;
     let (began, ahead) = (Instant::now(), ahead_of_the_end(REST_OF_MONTH));
-    let cluster = dev().with_clock_ahead(ahead.as_secs().cast_signed());
+    let program = variable("PSPD_PROGRAM").unwrap_or_else(|| PSPD.to_owned());
+    let cluster = Cluster::new(program).with_clock_ahead(ahead.as_secs().cast_signed());
     let mut cluster = cluster.with_setting(&setting).start().await;
     let created = measure(&cluster, add_tenants(&cluster, count)).await;
     println!("{count} tenants, creation: {created:.2?}");

@@ -124,7 +124,10 @@ impl RocksView {
             let key =
                 keys::decode(key).map_err(|bad| handle.record_damage(key, &bad.to_string()))?;
             out.push((key, value));
-            iterator.next();
+            // A further step may have to pass many deleted rows.
+            if out.len() < limit {
+                iterator.next();
+            }
         }
         Ok(out)
     }
@@ -149,6 +152,9 @@ impl StateRead for RocksView {
         from: &Key,
         limit: usize,
     ) -> Result<Vec<(Key, Bytes)>, StateError> {
+        if limit == 0 {
+            return Ok(Vec::new());
+        }
         let recent = self
             .state
             .buffer

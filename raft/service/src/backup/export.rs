@@ -10,6 +10,7 @@
 //! Shards also split meanwhile. So an export names the slots of its state, and the backup continues after them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::future::try_join_all;
@@ -46,6 +47,8 @@ const PAGE_TENANTS: usize = 256;
 /// After each piece, an export pauses for this many times as long as the piece took. So it takes a smaller share of a
 /// busy node's time.
 const PAUSE_FACTOR: u32 = 3;
+/// A node is busy if its serving threads use one processor divided by this. Below that, the pause shrinks with their work.
+const BUSY_DIVISOR: u32 = 4;
 /// Size of each job for the worker threads: large enough to keep it off the threads that serve requests.
 const WORK_BYTES: usize = usize::MAX;
 
@@ -118,7 +121,8 @@ impl Export {
             if let Some(until) = self.paused_until {
                 sleep_until(until).await;
             }
-            let begun = Instant::now();
+            let (begun, served) = (Instant::now(), serving_time());
+            let is_on_serving_thread = matches!(self.next, Next::Tenants(_));
             let piece = match std::mem::replace(&mut self.next, Next::Over) {
                 Next::Over => return Ok(None),
                 // `pspd` before version 0.3.0 never sets `since`, and cannot read the keys of names.
@@ -160,7 +164,11 @@ impl Export {
                 }
             };
             let mut piece = piece.map_err(|error| error.into_failure(false))?;
-            self.paused_until = Some(Instant::now() + begun.elapsed() * PAUSE_FACTOR);
+            let mut contended = begun.elapsed();
+            if !is_on_serving_thread {
+                contended = contended.min(serving_time().saturating_sub(served) * BUSY_DIVISOR);
+            }
+            self.paused_until = Some(Instant::now() + contended * PAUSE_FACTOR);
             self.sessions += piece.sessions;
             if matches!(piece.next, Next::Over) {
                 Frame::End(self.sessions).write(&mut piece.bytes);
@@ -299,6 +307,14 @@ impl Backups {
             sessions: 0,
         })
     }
+}
+
+/// How long the threads that serve requests have worked so far.
+fn serving_time() -> Duration {
+    let metrics = tokio::runtime::Handle::current().metrics();
+    (0..metrics.num_workers())
+        .map(|worker| metrics.worker_total_busy_duration(worker))
+        .sum()
 }
 
 /// The export continues after this session.
