@@ -8,6 +8,7 @@ import { test } from 'node:test';
 import { PSP, PSPError } from '../js/dist/index.js';
 import { SessionApi } from '../js/dist/sharing/api.js';
 import { Callbacks } from '../js/dist/sharing/callbacks.js';
+import { Frames, newMark } from '../js/dist/sharing/chromium/frames.js';
 import { credentialsOf, hasRefreshToken, stateFields } from '../js/dist/sharing/credentials.js';
 import { Driver } from '../js/dist/sharing/driver.js';
 import { matches } from '../js/dist/sharing/patterns.js';
@@ -135,4 +136,13 @@ test('a check that returns a locator or a method is refused', async () => {
 
 test('a page that never opens ends the login', async () => {
   await assert.rejects(callbacks(undefined, () => new Promise(() => {})).logIn(undefined, {}), /Cannot open a page/);
+});
+
+test('an agent finds its context while those of others close', { timeout: 5_000 }, async () => {
+  const mark = newMark();
+  async function send(method, { browserContextId } = {}) {
+    if (method === 'Target.getBrowserContexts') return { browserContextIds: ['older', 'own', 'newer'] };
+    return browserContextId === 'own' ? { cookies: [mark] } : new Promise(() => {});
+  }
+  assert.equal(await new Frames({ send }).idOf(mark), 'own');
 });

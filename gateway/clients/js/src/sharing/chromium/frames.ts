@@ -36,14 +36,16 @@ export class Frames {
 
   /** Finds the context that has a mark, and removes that. */
   async idOf(mark: Cookie): Promise<string> {
-    for (const id of [...(await this.#created()).toReversed(), DEFAULT_CONTEXT]) {
-      const inContext = id ? { browserContextId: id } : {};
-      const jar = await this.#cdp.send('Storage.getCookies', inContext).catch(ignore);
-      if (!(jar as { cookies: Cookie[] } | undefined)?.cookies.some(({ name }) => name === mark.name)) continue;
-      await this.#cdp.send('Storage.setCookies', { ...inContext, cookies: [{ ...mark, expires: 1 }] });
+    const inContext = (id: string) => (id ? { browserContextId: id } : {});
+    const search = async (id: string) => {
+      const { cookies } = (await this.#cdp.send('Storage.getCookies', inContext(id))) as { cookies: Cookie[] };
+      if (!cookies.some(({ name }) => name === mark.name)) throw new Error('the browser does not show the context');
       return id;
-    }
-    throw new Error('the browser does not show the context');
+    };
+    // All are asked at once, because Chromium never responds for a context that closes meanwhile.
+    const found = await Promise.any((await this.#created()).map(search)).catch(() => search(DEFAULT_CONTEXT));
+    await this.#cdp.send('Storage.setCookies', { ...inContext(found), cookies: [{ ...mark, expires: 1 }] });
+    return found;
   }
 
   /** The context of a tab, a frame or a worker; none if it is gone. */
