@@ -147,6 +147,9 @@ test("another host's failure does not prolong a wait", async (t) => {
   const [{ call, wait }, name] = [await connect(t), 'hosts'];
   const fails = (url) => psp.report(name, { site: 'shop.example', url, status: 'needs_login' });
   await psp.save(name, stateWith('first'));
+  for (const url of [URL_OF_SHOP, 'https://staging.shop.example/']) {
+    await psp.report(name, { site: 'shop.example', url, status: 'ok' });
+  }
   await fails(URL_OF_SHOP);
   await call('request_login', { name, url: URL_OF_SHOP });
   await psp.save(name, stateWith('second'));

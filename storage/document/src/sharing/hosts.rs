@@ -121,7 +121,7 @@ impl Details {
         self.report.is_some_and(|report| !report.is_ok)
             && (self.is_logged_out
                 || !self.has_broken_host()
-                || failures.any(|failure| !failure.is_inferred))
+                || failures.any(|failure| !failure.is_inferred && !failure.is_doubt))
     }
 
     /// Ends the failures at a host, or at all for an empty name.

@@ -91,12 +91,14 @@ impl Renewal {
             let users: Vec<_> = known
                 .iter()
                 .filter(|(host, has_own)| applies(holder, host) || !(is_claimed || *has_own))
-                .map(|(host, _)| &host.name)
+                .map(|(host, _)| *host)
                 .collect();
-            for name in &users {
-                if users.iter().all(|other| bare(other) == bare(name)) {
-                    left.remove(*name);
-                } else if let Some(remainder) = left.get_mut(*name) {
+            for host in &users {
+                // No check would ever settle a doubt about a host that has never had a login.
+                let is_unused = host.check.is_none() && host.worked.is_none();
+                if is_unused || users.iter().all(|it| bare(&it.name) == bare(&host.name)) {
+                    left.remove(&host.name);
+                } else if let Some(remainder) = left.get_mut(&host.name) {
                     *remainder = Remainder::Doubt;
                 }
             }

@@ -34,7 +34,7 @@ export function register(program: Command): void {
     .option('--renew-providers', 'with --sites, also save the stored sites through which the login leads')
     .addOption(new Option('--from-cdp <address>', 'take the sites from a running browser').conflicts('browser'))
     .addOption(new Option('--from-file <file>', 'take the sites from the file that a failed save has left')
-      .conflicts(['until', 'browser', 'fromCdp']))
+      .conflicts(['until', 'browser', 'fromCdp', 'renewProviders']))
     .action(async (name: string, url: string | undefined, options: LoginOptions) =>
       (await import('./login.js')).login(name, url, options).finally(exitSoon));
 

@@ -16,7 +16,8 @@ const OK_INTERVAL_MS = 60_000;
 export function isFresh(copy: WorkingCopy, site: string, host: string): boolean {
   const [{ reported, hosts, health }, record] = [copy.sites.status(site), recordOf(copy, host)];
   const time = host && hosts.length > 0 ? reported && record?.worked?.time : reported;
-  return ['ok', 'ends_soon'].includes(health) && Date.now() - Date.parse(time ?? '') < OK_INTERVAL_MS;
+  const isSpared = health === 'unknown' && record?.failing === false && !hosts.some((it) => it.failing && !it.host);
+  return (['ok', 'ends_soon'].includes(health) || isSpared) && Date.now() - Date.parse(time ?? '') < OK_INTERVAL_MS;
 }
 
 export class Reports {

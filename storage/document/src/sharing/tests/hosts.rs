@@ -102,21 +102,25 @@ fn only_a_cookie_for_the_whole_domain_renews_its_subdomains() {
 
     session.see(false, checked(LIVE));
     session.put(".a=3");
-    assert_eq!(session.status(A).health, Health::Unknown);
+    assert!(session.failing().is_empty());
 }
 
 #[test]
 fn a_new_login_that_may_be_for_either_host_leaves_a_doubt_until_each_has_worked() {
     for (before, after) in [(".a=1", ".a=2"), ("api.a=1 test.a=1", "api.a=1 test.a=2")] {
         let mut session = Session::with(before);
+        session.see(true, checked(LIVE));
         session.see(false, checked(LIVE));
         session.see(false, checked(STAGING));
         session.put(after);
         assert_eq!(session.see(true, checked(STAGING)), Health::Unknown);
         assert_eq!(session.failing(), [LIVE]);
-        assert_eq!(session.see(true, inferred(LIVE)), Health::Ok);
+        session.see(false, checked(STAGING));
+        session.see(true, inferred(LIVE));
+        assert_eq!(session.failing(), [STAGING]);
 
         let mut alone = Session::with(before);
+        alone.see(true, checked(LIVE));
         alone.see(false, checked(LIVE));
         alone.put(after);
         assert!(alone.failing().is_empty());

@@ -24,6 +24,7 @@ interface LoginRequest {
   url: string;
   /** The site of the URL. */
   site: string;
+  sites: string[];
   command: string;
   before: Sites;
   /** The sites at the last look. */
@@ -72,17 +73,17 @@ export class LoginRequests {
     const sites = before.withGroups(named);
     const hasOtherSites = before.names.some((site) => before.status(site).stored && !sites.includes(site));
     const command = commandFor(checked({ name, url, sites }), hasOtherSites);
-    const request: LoginRequest = { name, url, site: siteAt(url), command, before };
+    const request: LoginRequest = { name, url, site: siteAt(url), sites, command, before };
     const all = [...this.#requests.values()];
     const open = all.filter(({ window }) => window !== undefined);
-    if (open.some((other) => other.command === command)) return unfinished(request);
+    if (open.some((other) => commandFor(other) === commandFor(request))) return unfinished(request);
     if (open.length >= MAX_WINDOWS || open.some((other) => other.name === name)) {
       throw invalid(`Windows are open for: ${open.map((other) => other.name).join(', ')}. Call wait_for_login first.`);
     }
     this.#requests.delete(name);
     if (this.#requests.size >= MAX_REQUESTS) this.#requests.delete(all.find(({ window }) => !window)?.name ?? '');
     this.#requests.set(name, request);
-    await within(OPENING_MS, this.#show(request, url, sites));
+    await within(OPENING_MS, this.#show(request));
     return unfinished(request);
   }
 
@@ -114,7 +115,8 @@ export class LoginRequests {
   }
 
   /** Returns when the window shows the site, or has failed. */
-  #show(request: LoginRequest, url: string, sites: string[]): Promise<void> {
+  #show(request: LoginRequest): Promise<void> {
+    const { name, url, sites } = request;
     return new Promise((shown) => {
       // These lines may name other sites that the person has visited, so the model does not get them.
       const tell = (line: string) => {
@@ -122,7 +124,7 @@ export class LoginRequests {
         shown();
       };
       const options = { sites, renewProviders: true, tell, signal: this.#closing.signal };
-      request.window = logInByHand(this.psp(), request.name, url, options)
+      request.window = logInByHand(this.psp(), name, url, options)
         .then((saved) => ({ saved }), (error: Error) => ({ error }))
         .then((result) => {
           Object.assign(request, result, { window: undefined });

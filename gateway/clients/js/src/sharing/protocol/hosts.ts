@@ -7,6 +7,7 @@ import { entriesOf, hostOf, partOf } from '../states.js';
 import type { WorkingCopy } from './copy.js';
 
 const bare = (host: string) => host.replace(/^www\./, '');
+const isBroken = (host: SiteHost) => host.failing && host.failed?.status === 'needs_login';
 
 /** The hosts of a site at which the login was made or has been used. */
 function seenHosts(copy: WorkingCopy, site: string): string[] {
@@ -43,15 +44,15 @@ export function isUnproven(copy: WorkingCopy, site: string, hosts: string[]): bo
 
 /** Whether a site needs a login, unless a page's host is known and only other hosts fail. */
 export function needsLoginAt({ health, reason, hosts }: SiteStatus, url: string): boolean {
-  const failing = hosts.filter((it) => it.failing);
+  const failing = hosts.filter(isBroken);
   const isSpared = reason === 'reported' && failing.length > 0 && failing.every(({ host }) => host) &&
-    hosts.some((it) => !it.failing && bare(it.host ?? '') === bare(hostOf(url)));
+    hosts.some((it) => !isBroken(it) && bare(it.host ?? '') === bare(hostOf(url)));
   return health === 'needs_login' && !isSpared;
 }
 
 /** What a site's report of `needs_login` means for an agent at a page, or at any page. */
 export function reportFor(copy: WorkingCopy, site: string, url?: string): 'certain' | 'inferred' | 'elsewhere' {
-  const failing = copy.sites.status(site).hosts.filter((it) => it.failing && it.failed?.status === 'needs_login');
+  const failing = copy.sites.status(site).hosts.filter(isBroken);
   const [own, broken] = [ownHosts(copy, site), failing.map(({ host = '' }) => bare(host))];
   const spared = broken.every((host) => own.includes(host)) ? own.filter((host) => !broken.includes(host)) : [];
   if (failing.length === 0) return 'certain';
