@@ -329,7 +329,9 @@ impl Regions {
 
     /// Whether a region has left the cluster.
     pub(crate) fn is_gone(&self, region: RegionId) -> bool {
-        !self.meta_state().is_settled(region)
+        // A lone region keeps no copy of the meta state, and would decode it for each session.
+        (region != self.node.region || self.node.has_other_regions())
+            && !self.meta_state().is_settled(region)
             && self
                 .node
                 .read_meta(MetaState::load)
