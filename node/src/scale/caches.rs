@@ -51,6 +51,20 @@ impl CacheSizes {
         }
     }
 
+    /// Logs the sizes. No setting shows those that follow the memory.
+    pub(crate) fn log(self) {
+        let [storage, documents, responses] =
+            [self.storage, self.documents, self.responses].map(|bytes| bytes >> 20);
+        tracing::info!(storage, documents, responses, "cache sizes in MiB");
+        let memory_bytes = Limits::read(Path::new("/")).memory_bytes;
+        if (1..self.total()).contains(&memory_bytes) {
+            tracing::warn!(
+                memory_bytes,
+                "the caches exceed this node's memory: lower storage.memory or storage.document_memory"
+            );
+        }
+    }
+
     pub(super) const fn total(self) -> u64 {
         self.storage
             .saturating_add(self.documents)

@@ -91,7 +91,9 @@ async fn start_host(
 fn tuning(config: &Config) -> Tuning {
     let (storage, cluster) = (&config.storage, &config.cluster);
     let mut tuning = Tuning::default();
-    tuning.state.memory_bytes = CacheSizes::of(storage).storage;
+    let caches = CacheSizes::of(storage);
+    caches.log();
+    tuning.state.memory_bytes = caches.storage;
     tuning.log_bytes = storage.shard_log.0;
     tuning.scrub = ScrubPace {
         every: storage.scrub_every.0,
