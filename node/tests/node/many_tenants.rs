@@ -127,6 +127,9 @@ async fn with_tenants(count: usize) -> [Measured; 3] {
     let mut cluster = cluster.with_setting(&setting).start().await;
     let created = measure(&cluster, add_tenants(&cluster, count)).await;
     println!("{count} tenants, creation: {created:.2?}");
+    let listed = cluster.run("tenant ls");
+    let own = listed.lines().filter(|line| line.starts_with("many-"));
+    assert_eq!(own.count(), count);
     let create = format!(
         "backup create --to {}",
         cluster.folder().join("measured").display()

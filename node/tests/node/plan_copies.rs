@@ -35,6 +35,10 @@ async fn the_status_names_an_sla_that_is_not_backed_and_its_command_fixes_that()
         &["at least 2"],
     );
     cluster.run("tenant set payg --copies none");
+    assert_contains(
+        &cluster.fails("tenant set payg --copy-count 3"),
+        &["has no copies"],
+    );
     cluster.run("tenant make bank --plan payg --regions us");
     let fixes = [
         "tenant set payg --copies plan",

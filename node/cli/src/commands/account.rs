@@ -6,6 +6,7 @@
 use api::tenants::Tenant;
 use http::Method;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::Context;
@@ -21,6 +22,20 @@ const OWN_ROUTES: &str = "/api/v2";
 /// The operator's path of a tenant.
 pub(super) fn path_of(tenant: &str) -> String {
     format!("{TENANTS}/{}", percent_encode(tenant))
+}
+
+/// Reads all pages of the list of tenants.
+pub(super) async fn all_tenants<T: DeserializeOwned>(operator: &Http) -> Result<Vec<T>, Problem> {
+    let (mut all, mut path) = (Vec::new(), TENANTS.to_owned());
+    loop {
+        let page = &get(operator, &path).await?["tenants"];
+        all.extend(typed::<Vec<T>>(page)?);
+        let Some(last) = page.as_array().and_then(|page| page.last()) else {
+            return Ok(all);
+        };
+        let name: String = typed(&last["name"])?;
+        path = format!("{TENANTS}?after={}", percent_encode(&name));
+    }
 }
 
 /// A tenant, and the servers and key that reach it.

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use api::keys::{KeyInput, Keys, RotateInput};
 use api::tenants::{
-    MemberInput, NewTenantInput, OperatorTenantInput, Plans, SealingKeyStatus, Tenant, Tenants,
+    MemberInput, NewTenantInput, OperatorTenantInput, Plans, SealingKeyStatus, Tenant,
 };
 use api::to_json;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::account::{Account, TENANTS, path_of, tenant_and};
+use super::account::{Account, TENANTS, all_tenants, path_of, tenant_and};
 use super::args::tenancy::{
     CopiesMode, KeyCommand, MemberCommand, PlanCommand, TenantChanges, TenantCommand,
 };
@@ -69,6 +69,12 @@ fn settings_body(settings: TenantChanges, mut copies: Value) -> Result<Value, Pr
         }
     }
     if let Some(text) = settings.copy_count {
+        if copies["mode"] == "none" {
+            let text = "this tenant has no copies, so --copy-count would make none";
+            return Err(
+                Problem::new(Exit::Usage, text).hint("add --copies geo-sync or --copies geo")
+            );
+        }
         let count = (text != "all").then(|| text.parse::<u8>()).transpose();
         copies["count"] = to_json(&count.or_problem(Exit::Usage, || {
             format!("--copy-count `{text}` is invalid: use 2 to 255, or `all`")
@@ -93,12 +99,13 @@ fn settings_body(settings: TenantChanges, mut copies: Value) -> Result<Value, Pr
 pub(crate) async fn tenant(context: &Context, command: TenantCommand) -> Result<(), Problem> {
     let answer = match command {
         TenantCommand::Ls { output } => {
-            let tenants = get(&context.operator()?, TENANTS).await?;
+            let operator = context.operator()?;
             if output == Output::Json {
-                return pretty(&tenants, None);
+                let tenants: Vec<Value> = all_tenants(&operator).await?;
+                return pretty(&json!({ "tenants": tenants }), None);
             }
             let heads = ["NAME", "PLAN", "TEAMS", "DEVELOPERS", "SUSPENDED", "TITLE"];
-            let tenants = typed::<Tenants>(&tenants)?.tenants.into_iter();
+            let tenants = all_tenants::<Tenant>(&operator).await?.into_iter();
             let rows = tenants.map(|it| {
                 cells![
                     it.name,

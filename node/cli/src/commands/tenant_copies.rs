@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::{CLUSTER, Http, get, percent_encode, storage_nodes, typed};
+use client::{CLUSTER, Http, get, storage_nodes, typed};
 use environment::console;
 use environment::exit::Problem;
 use model::status::ClusterStatus;
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 
-use super::account::TENANTS;
+use super::account::all_tenants;
 use super::table::Table;
 use super::tenancy::PLANS;
 use super::{Context, output};
@@ -85,17 +85,9 @@ impl Survey {
         let operator =
             operator.with_servers(storage_nodes(servers.clone()).await.servers().to_vec());
         let mut survey: Self = typed(&get(&operator, PLANS).await?)?;
-        let mut path = TENANTS.to_owned();
-        loop {
-            let page: Vec<Tenant> = typed(&get(&operator, &path).await?["tenants"])?;
-            let Some(last) = page.last() else {
-                return Ok(survey);
-            };
-            path = format!("{TENANTS}?after={}", percent_encode(&last.name));
-            survey
-                .tenants
-                .extend(page.into_iter().filter(|tenant| tenant.erased.is_none()));
-        }
+        survey.tenants = all_tenants(&operator).await?;
+        survey.tenants.retain(|tenant| tenant.erased.is_none());
+        Ok(survey)
     }
 
     fn plan_of(&self, tenant: &Tenant) -> Option<&Plan> {
