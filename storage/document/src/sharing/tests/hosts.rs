@@ -102,6 +102,7 @@ fn only_a_cookie_for_the_whole_domain_renews_its_subdomains() {
 
     session.see(false, checked(LIVE));
     session.put(".a=3");
+    assert_eq!(session.see(true, checked(LIVE)), Health::Ok);
     assert!(session.failing().is_empty());
 }
 
