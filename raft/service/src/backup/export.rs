@@ -47,7 +47,7 @@ const PAGE_TENANTS: usize = 256;
 /// After each piece, an export pauses for this many times as long as the piece took. So it takes a smaller share of a
 /// busy node's time.
 const PAUSE_FACTOR: u32 = 3;
-/// A node is busy if its serving threads use one processor divided by this. Below that, the pause shrinks with their work.
+/// The pause is full while the serving threads use at least `1 / BUSY_DIVISOR` of a CPU, and shorter below that.
 const BUSY_DIVISOR: u32 = 4;
 /// Size of each job for the worker threads: large enough to keep it off the threads that serve requests.
 const WORK_BYTES: usize = usize::MAX;

@@ -74,8 +74,10 @@ fn a_new_login_ends_only_the_failures_of_the_hosts_that_it_is_for() {
         ("www.a~one staging.a~one", "www.a~two staging.a~one", true),
         ("staging.a=1 b=1", "staging.a=2 b=2", false),
         (".a=1", ".a=1 staging.a=1", false),
+        (".a=1 www.a=1", ".a=2 www.a=1", true),
         (".a=1 www.a=1", ".a=2 www.a=2", true),
         ("a=1", "a=2", true),
+        ("api.a=1 www.a~dark", "api.a=2 www.a~dark", true),
         ("api.a=1 staging.a=1", "api.a=2 staging.a=1", true),
         ("www.a=1 b=1", "b=1", true),
     ] {
@@ -102,6 +104,8 @@ fn only_a_cookie_for_the_whole_domain_renews_its_subdomains() {
 
     session.see(false, checked(LIVE));
     session.put(".a=3");
+    assert_eq!(session.failing(), [LIVE]);
+    assert_eq!(session.status(A).health, Health::Unknown);
     assert_eq!(session.see(true, checked(LIVE)), Health::Ok);
     assert!(session.failing().is_empty());
 }
