@@ -34,7 +34,7 @@ use crate::state::{self, Key, StateError, StateRead, StateWrite};
 const BEFORE_ENTRIES: u16 = 5;
 
 /// The number of the draft of [`Format::NEWEST`]. A release sets it to `None`.
-pub const DRAFT: Option<u16> = Some(5);
+pub const DRAFT: Option<u16> = Some(6);
 
 /// The draft that release 0.10.0 names for its format, in folders, backups and greetings.
 const DRAFT_OF_FORMAT_15: u16 = 13;

@@ -68,9 +68,17 @@ pub struct Host {
     pub failed: Option<Sighting>,
     /// Whether that failure still counts.
     pub is_failing: bool,
+    /// Whether credentials that hosts can share have ended that failure, and no report has confirmed them. They may be
+    /// the first login at a host that is not known yet.
+    pub is_presumed: bool,
 }
 
-tagged_fields!(Host {} optional { 1: name, 2: check, 3: worked, 4: failed, 5: is_failing });
+tagged_fields!(Host {} optional { 1: name, 2: check, 3: worked, 4: failed, 5: is_failing, 6: is_presumed });
+
+/// Clients keep one record for a host with and without `www`.
+pub(super) fn bare(name: &str) -> &str {
+    name.trim_start_matches('.').trim_start_matches("www.")
+}
 
 impl Host {
     fn failure(&self) -> Option<&Evidence> {
@@ -80,7 +88,7 @@ impl Host {
 
     /// Whether reports about this host and about another one concern the same login.
     fn overlaps(&self, other: &str) -> bool {
-        self.name == other || self.name.is_empty() || other.is_empty()
+        bare(&self.name) == bare(other) || self.name.is_empty() || other.is_empty()
     }
 
     /// The first clear report names the cause. Later agents only see its consequences.
@@ -91,7 +99,15 @@ impl Host {
             }
             failed => *failed = Some(sighting),
         }
-        self.is_failing = true;
+        (self.is_failing, self.is_presumed) = (true, false);
+    }
+
+    /// Makes the last failure count as a doubt.
+    pub(super) const fn doubt(&mut self) {
+        (self.is_failing, self.is_presumed) = (true, false);
+        if let Some(failed) = &mut self.failed {
+            failed.evidence.is_doubt = true;
+        }
     }
 
     /// Hosts with the least worth are forgotten first.
@@ -126,8 +142,8 @@ impl Details {
 
     /// Ends the failures at a host, or at all for an empty name.
     pub(super) fn end_failures(&mut self, name: &str) {
-        for host in &mut self.hosts {
-            host.is_failing &= !host.overlaps(name);
+        for host in self.hosts.iter_mut().filter(|host| host.overlaps(name)) {
+            (host.is_failing, host.is_presumed) = (false, false);
         }
     }
 }
@@ -148,7 +164,13 @@ impl SiteTable {
         let has_name = |host: &Host| host.name == name;
         if !self.entry(site).details().hosts.iter().any(has_name) {
             self.make_room_for_host();
-            self.entry(site).details_mut().hosts.push(Host {
+            let hosts = &mut self.entry(site).details_mut().hosts;
+            for other in &mut *hosts {
+                if other.is_presumed && !other.overlaps(name) {
+                    other.doubt();
+                }
+            }
+            hosts.push(Host {
                 name: name.to_owned(),
                 ..Host::default()
             });

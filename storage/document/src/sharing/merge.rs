@@ -8,7 +8,7 @@ use primitives::sharing::SharingRefusal;
 
 use super::difference::{Difference, Member};
 use super::entry::{Details, Entry, Report, SOON};
-use super::renewal::{Remainder, Renewal};
+use super::renewal::Renewal;
 use super::restoration::Restoration;
 use super::table::SiteTable;
 use super::types::{Circumstances, SaveBySite};
@@ -405,11 +405,7 @@ impl Merge<'_> {
         // A site also rotates the cookies of a guest.
         if !stays_out && !self.is_rotation() {
             for host in &mut details.hosts {
-                let remainder = difference.still_failing.get(&host.name);
-                host.is_failing &= remainder.is_some();
-                if let Some(failed) = &mut host.failed {
-                    failed.evidence.is_doubt |= remainder == Some(&Remainder::Doubt);
-                }
+                host.renew(difference.still_failing.get(&host.name).copied());
             }
             if !details.has_broken_host() {
                 details.report.take_if(|report| !report.is_ok);

@@ -4,19 +4,36 @@ use std::collections::BTreeMap;
 
 use super::difference::{Difference, Member};
 use super::entry::Entry;
-use super::hosts::Host;
+use super::hosts::{Host, bare};
 use super::table::SiteTable;
 use crate::error::DocumentError;
 use crate::sections::Sections;
 use crate::site::{HostDigests, SiteDigest, digests_by_host};
 
-/// What a save leaves of a host's failure.
-#[derive(Clone, Copy, PartialEq, Eq)]
+/// What a save leaves of a host's failure, the least first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Remainder {
-    /// The host has no new login.
-    Failure,
+    /// The new credentials are not the host's own, but no other known host uses them.
+    Presumption,
     /// The new login may be that of another host.
     Doubt,
+    /// The host has no new login.
+    Failure,
+}
+
+impl Host {
+    /// Notes a save. Without a remainder, the host has a new login of its own.
+    pub(super) fn renew(&mut self, remainder: Option<Remainder>) {
+        if !self.is_failing {
+            return;
+        }
+        self.is_presumed = remainder == Some(Remainder::Presumption);
+        match remainder {
+            None | Some(Remainder::Presumption) => self.is_failing = false,
+            Some(Remainder::Doubt) => self.doubt(),
+            Some(Remainder::Failure) => {}
+        }
+    }
 }
 
 /// The hosts on both sides of a save. Empty unless a host is failing.
@@ -94,12 +111,15 @@ impl Renewal {
                 .map(|(host, _)| *host)
                 .collect();
             for host in &users {
-                // No check would ever settle a doubt about a host that has never had a login.
-                let is_unused = host.check.is_none() && host.worked.is_none();
-                if is_unused || users.iter().all(|it| bare(&it.name) == bare(&host.name)) {
+                let is_alone = users.iter().all(|it| bare(&it.name) == bare(&host.name));
+                if !holder.starts_with('.') && applies(holder, host) {
                     left.remove(&host.name);
                 } else if let Some(remainder) = left.get_mut(&host.name) {
-                    *remainder = Remainder::Doubt;
+                    *remainder = if is_alone {
+                        Remainder::Presumption
+                    } else {
+                        Remainder::Doubt.min(*remainder)
+                    };
                 }
             }
         }
@@ -115,11 +135,6 @@ fn named(entry: &Entry) -> impl Iterator<Item = &Host> {
 
 fn failing(entry: &Entry) -> impl Iterator<Item = &Host> {
     named(entry).filter(|host| host.is_failing)
-}
-
-/// Clients keep one record for a host with and without `www`.
-fn bare(name: &str) -> &str {
-    name.trim_start_matches('.').trim_start_matches("www.")
 }
 
 /// Whether a host gets what is stored for `holder`.

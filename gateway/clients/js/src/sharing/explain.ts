@@ -99,10 +99,13 @@ export function causeOf({ cause = '', url }: Pick<Sighting, 'cause' | 'url'>): s
   return plain(url ? `${what} at ${url}` : what);
 }
 
-/** The command that logs in again. It has only characters that no shell interprets; `login` knows a stored `until`. */
+/** An address with only characters that no shell interprets. */
+const shellSafe = (address: string) =>
+  (/^[\w.:/@+-]*$/.test(address) ? address : (/^https?:\/\/[\w.:-]+/.exec(address)?.[0] ?? 'URL'));
+
+/** The command that logs in again. `login` knows a stored `until`. */
 export function loginCommand({ name, program = 'npx --no psp-edge' }: Omit<LoginFacts, 'sites'>, address: string) {
-  const safe = /^[\w.:/@+-]*$/.test(address) ? address : (/^https?:\/\/[\w.:-]+/.exec(address)?.[0] ?? 'URL');
-  return `${program} login ${argument(name)} ${safe}`;
+  return `${program} login ${argument(name)} ${shellSafe(address)}`;
 }
 
 /** The page at which a person logs in. The site's own name is the last choice: it may be production's. */
@@ -148,7 +151,10 @@ function explainSite(facts: LoginFacts, site: string, status: SiteFacts): Explan
     const worked = lastWorked(hosts.filter((it) => it === host || !it.host || !host.host));
     const text = `${isClear ? 'needs a login' : 'may be logged out'}: ${causeOf(failed)}. ` +
       `${witness(failed)} saw that ${when(failed.time, now)}.${worked || ' No agent has seen it working.'}`;
-    const command = isClear ? loginCommand(facts, addressOf(facts, site, host)) : check;
+    const address = addressOf(facts, site, host);
+    // Without `--url`, the command visits only stored pages.
+    const visit = host.check || !host.host ? check : `${program} check --url ${shellSafe(address)} ${argument(name)}`;
+    const command = isClear ? loginCommand(facts, address) : visit;
     return [{ ...about(host.host ?? site, text), health: failed.status, command }];
   });
   if (failures.length > 0) {

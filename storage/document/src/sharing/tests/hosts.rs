@@ -74,10 +74,8 @@ fn a_new_login_ends_only_the_failures_of_the_hosts_that_it_is_for() {
         ("www.a~one staging.a~one", "www.a~two staging.a~one", true),
         ("staging.a=1 b=1", "staging.a=2 b=2", false),
         (".a=1", ".a=1 staging.a=1", false),
-        (".a=1 www.a=1", ".a=2 www.a=1", true),
         (".a=1 www.a=1", ".a=2 www.a=2", true),
         ("a=1", "a=2", true),
-        ("api.a=1 www.a~dark", "api.a=2 www.a~dark", true),
         ("api.a=1 staging.a=1", "api.a=2 staging.a=1", true),
         ("www.a=1 b=1", "b=1", true),
     ] {
@@ -104,8 +102,9 @@ fn only_a_cookie_for_the_whole_domain_renews_its_subdomains() {
 
     session.see(false, checked(LIVE));
     session.put(".a=3");
-    assert_eq!(session.failing(), [LIVE]);
+    assert_eq!(session.failing(), [STAGING, LIVE]);
     assert_eq!(session.status(A).health, Health::Unknown);
+    assert_eq!(session.see(true, checked(STAGING)), Health::Unknown);
     assert_eq!(session.see(true, checked(LIVE)), Health::Ok);
     assert!(session.failing().is_empty());
 }
@@ -129,6 +128,47 @@ fn a_new_login_that_may_be_for_either_host_leaves_a_doubt_until_each_has_worked(
         alone.see(false, checked(LIVE));
         alone.put(after);
         assert!(alone.failing().is_empty());
+    }
+}
+
+#[test]
+fn shared_credentials_leave_a_doubt_whenever_the_other_host_becomes_known() {
+    for (before, after) in [
+        (".a=1", ".a=2"),
+        (".a=1 www.a=1", ".a=2 www.a=1"),
+        ("api.a=1", "api.a=1 test.a=1"),
+        ("api.a=1 www.a~dark", "api.a=2 www.a~dark"),
+    ] {
+        for known in [LIVE, STAGING] {
+            let mut session = Session::with(before);
+            session.see(true, checked(known));
+            session.see(false, checked(LIVE));
+            session.put(after);
+            assert_eq!(session.failing().is_empty(), known == LIVE, "{after}");
+            assert_eq!(session.see(true, checked(STAGING)), Health::Unknown);
+            assert_eq!(session.failing(), [LIVE], "{after}");
+            assert_eq!(session.see(true, inferred(LIVE)), Health::Ok);
+        }
+    }
+}
+
+#[test]
+fn a_further_host_casts_no_doubt_on_a_confirmed_renewal() {
+    let confirmations: [fn(&mut Session); 4] = [
+        |session| assert_eq!(session.see(true, checked(LIVE)), Health::Ok),
+        |session| assert_eq!(session.see(true, checked("a.example")), Health::Ok),
+        |session| assert_eq!(session.see(true, checked("")), Health::Ok),
+        |session| {
+            session.see(false, checked(LIVE));
+            session.put(".a=2 www.a=1");
+        },
+    ];
+    for confirm in confirmations {
+        let mut session = Session::with(".a=1");
+        session.see(false, checked(LIVE));
+        session.put(".a=2");
+        confirm(&mut session);
+        assert_eq!(session.see(true, checked(STAGING)), Health::Ok);
     }
 }
 
