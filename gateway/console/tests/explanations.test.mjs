@@ -62,7 +62,7 @@ scenario('a login says what agents have seen, and a list promises nothing', asyn
   await saw({ status: 'unknown', cause: 'unauthorized', inferred: true });
   await sees(page, `May be logged out of ${STAGING}`);
   await row(page, 'shop.example', 'May be logged out').waitFor();
-  await sees(page, 'psp-edge check shop');
+  await sees(page, `psp-edge check --url ${url} shop`);
   await saw({ status: 'needs_login', cause: 'password_form' });
   await sees(page, `asked for a password at ${url}. Agent "<xmp>ci" with the API key "first" saw that`);
   await sees(page, `psp-edge login shop ${url}`);

@@ -164,13 +164,8 @@ impl SiteTable {
         let has_name = |host: &Host| host.name == name;
         if !self.entry(site).details().hosts.iter().any(has_name) {
             self.make_room_for_host();
-            let hosts = &mut self.entry(site).details_mut().hosts;
-            for other in &mut *hosts {
-                if other.is_presumed && !other.overlaps(name) {
-                    other.doubt();
-                }
-            }
-            hosts.push(Host {
+            self.doubt_presumptions(site, name);
+            self.entry(site).details_mut().hosts.push(Host {
                 name: name.to_owned(),
                 ..Host::default()
             });
@@ -179,6 +174,19 @@ impl SiteTable {
         hosts
             .find(|host| has_name(host))
             .expect("the host was found or added")
+    }
+
+    /// The login that has renewed other hosts of a site or its group may have been that of a new host.
+    fn doubt_presumptions(&mut self, site: &str, new_host: &str) {
+        let group = self.entry(site).details().group;
+        for entry in &mut self.entries {
+            if entry.site == site || (group.is_some() && entry.details().group == group) {
+                let hosts = entry.details_mut().hosts.iter_mut();
+                hosts
+                    .filter(|host| host.is_presumed && !host.overlaps(new_host))
+                    .for_each(Host::doubt);
+            }
+        }
     }
 
     fn make_room_for_host(&mut self) {

@@ -153,6 +153,26 @@ fn shared_credentials_leave_a_doubt_whenever_the_other_host_becomes_known() {
 }
 
 #[test]
+fn a_new_host_of_another_site_casts_a_doubt_only_within_its_group() {
+    for is_grouped in [false, true] {
+        let mut session = Session::with("api.a=1 b=1");
+        if is_grouped {
+            session.group(A, &[B]).unwrap();
+        }
+        session.see(false, checked(LIVE));
+        session.put("api.a=2 b=1");
+        assert!(session.failing().is_empty());
+        let report = SiteChange::Report {
+            is_ok: true,
+            evidence: Added(Some(Box::new(checked("staging.b.example")))),
+            version: None,
+        };
+        session.change(B, &report).unwrap();
+        assert_eq!(session.failing() == [LIVE], is_grouped);
+    }
+}
+
+#[test]
 fn a_further_host_casts_no_doubt_on_a_confirmed_renewal() {
     let confirmations: [fn(&mut Session); 4] = [
         |session| assert_eq!(session.see(true, checked(LIVE)), Health::Ok),
