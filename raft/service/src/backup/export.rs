@@ -13,49 +13,40 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::future::try_join_all;
 use interface::Failure;
 use model::backup::{ExportRequest, Frame};
 use model::codec::{self, Blob};
 use model::id::{GroupId, SessionKey, TenantId};
-use model::meta::tenants;
 use model::shard::split::SplitState;
 use model::shard::{self, Live, Location, Moved, Record, ShardHead, TenantKeys};
 use model::state::{Key, StateError, StateRead as _};
-use model::tenant::key::MAX_ALL_KEYS;
-use model::tenant::{ApiKey, Plans};
 use model::time::UnixMillis;
 use tokio::time::{Instant, sleep_until};
 
 use super::ledgers::LedgerReader;
-use super::{Backups, STEP_TIMEOUT};
+use super::read_ahead::ReadAhead;
+use super::{Backups, PIECE_BYTES, STEP_TIMEOUT, WORK_BYTES};
 use crate::Service;
 use crate::encryption::content::ContentError;
 use crate::encryption::keys::KeyRing;
 use crate::error::{NotReadyReason, TryError};
 use crate::node::view::View;
-use crate::routing::deadline::deadline_in;
-use crate::tenancy::names::NameKeyQuery;
 
-/// About how many bytes a piece has.
-const PIECE_BYTES: usize = 1 << 20;
 /// Records that are read at a time.
 const PAGE_RECORDS: usize = 256;
-/// Tenants that are read at a time.
-const PAGE_TENANTS: usize = 256;
 
 /// After each piece, an export pauses for this many times as long as the piece took. So it takes a smaller share of a
 /// busy node's time.
 const PAUSE_FACTOR: u32 = 3;
-/// The pause is full while the serving threads use at least `1 / BUSY_DIVISOR` of a CPU, and shorter below that.
+/// A node is busy while its serving threads use at least `1 / BUSY_DIVISOR` of a CPU.
 const BUSY_DIVISOR: u32 = 4;
-/// Size of each job for the worker threads: large enough to keep it off the threads that serve requests.
-const WORK_BYTES: usize = usize::MAX;
 
 /// A group's content, piece by piece.
 pub struct Export {
     backups: Arc<Backups>,
     view: View,
+    /// The state that has the keys of tenants and sessions: the same view, or the directory for the meta group.
+    key_rows: Arc<ReadAhead<View>>,
     request: ExportRequest,
     next: Next,
     /// Live sessions that were exported so far.
@@ -99,7 +90,15 @@ impl Service {
             if request.only.is_some() && matches!(next, Next::Sessions(_)) {
                 next = Next::Selected(0);
             }
+            let key_rows = if group == GroupId::Meta {
+                let directory = self.parts.backups.node.directory();
+                let view = directory.and_then(|directory| View::of(&directory));
+                view.map_err(|error| error.into_failure(false))?
+            } else {
+                view.clone()
+            };
             Ok(Export {
+                key_rows: Arc::new(ReadAhead::new(key_rows)),
                 backups: Arc::clone(&self.parts.backups),
                 view,
                 request,
@@ -122,15 +121,18 @@ impl Export {
                 sleep_until(until).await;
             }
             let (begun, served) = (Instant::now(), serving_time());
-            let is_on_serving_thread = matches!(self.next, Next::Tenants(_));
             let piece = match std::mem::replace(&mut self.next, Next::Over) {
                 Next::Over => return Ok(None),
                 // `pspd` before version 0.3.0 never sets `since`, and cannot read the keys of names.
                 Next::Tenants(after) => {
-                    let with_names = self.request.since.is_some();
-                    self.backups
-                        .tenants_after(&self.view, after, with_names)
-                        .await
+                    let (meta, with_names) = (self.view.clone(), self.request.since.is_some());
+                    let keys = Arc::clone(&self.key_rows);
+                    let read = self.backups.tenants_after(meta, keys, after, with_names);
+                    read.await.map(|(bytes, last)| Piece {
+                        bytes,
+                        next: last.map_or(Next::Over, |last| Next::Tenants(Some(last))),
+                        sessions: 0,
+                    })
                 }
                 Next::Sessions(from) => {
                     let reader = self.reader();
@@ -164,11 +166,9 @@ impl Export {
                 }
             };
             let mut piece = piece.map_err(|error| error.into_failure(false))?;
-            let mut contended = begun.elapsed();
-            if !is_on_serving_thread {
-                contended = contended.min(serving_time().saturating_sub(served) * BUSY_DIVISOR);
-            }
-            self.paused_until = Some(Instant::now() + contended * PAUSE_FACTOR);
+            let took = begun.elapsed();
+            let is_busy = serving_time().saturating_sub(served) * BUSY_DIVISOR >= took;
+            self.paused_until = is_busy.then(|| Instant::now() + took * PAUSE_FACTOR);
             self.sessions += piece.sessions;
             if matches!(piece.next, Next::Over) {
                 Frame::End(self.sessions).write(&mut piece.bytes);
@@ -181,6 +181,7 @@ impl Export {
     fn reader(&self) -> Reader {
         Reader {
             view: self.view.clone(),
+            key_rows: Arc::clone(&self.key_rows),
             ring: Arc::clone(&self.backups.node.keys),
             since: self.request.since,
             moved_since: self.request.moved_since,
@@ -214,99 +215,6 @@ impl Backups {
         Box::pin(self.book(group, &view)).await?;
         Ok((view, Next::Sessions(SessionKey::FIRST)))
     }
-
-    /// A tenant's name key, if it is wanted and this region is one that decides on the tenant's records.
-    async fn name_key(
-        &self,
-        directory: &View,
-        tenant: &model::tenant::Tenant,
-        is_wanted: bool,
-    ) -> Result<Option<Blob>, TryError> {
-        let id = tenant.id;
-        if !is_wanted
-            || tenant.erased.is_some()
-            || !tenant.residency.allows(self.node.region)
-            || self
-                .regions
-                .records_need(id)?
-                .is_some_and(|region| region != self.node.region)
-        {
-            return Ok(None);
-        }
-        if self.regions.uses_record_group(id)? {
-            return self
-                .router
-                .query(
-                    self.regions.keys_group(id)?,
-                    NameKeyQuery(id, None),
-                    deadline_in(STEP_TIMEOUT),
-                )
-                .await;
-        }
-        // A key that does not open is exported as it is: the failure shows when the key is needed.
-        let newer = |(_, form): (u32, Blob)| {
-            self.node
-                .keys
-                .rewrap_tenant_key(id, &form.0)
-                .ok()
-                .flatten()
-                .unwrap_or(form)
-        };
-        Ok(TenantKeys::load(directory, id)?.keys.pop().map(newer))
-    }
-
-    /// Tenants after this one, with their API keys and the keys of their names. The first piece begins with the plans.
-    async fn tenants_after(
-        &self,
-        view: &View,
-        after: Option<TenantId>,
-        with_names: bool,
-    ) -> Result<Piece, TryError> {
-        let mut bytes = Vec::new();
-        if after.is_none() {
-            Frame::Plans(Plans::load(view)?).write(&mut bytes);
-            for region in model::meta::MetaState::load(view)?.removed_regions() {
-                Frame::RemovedRegion(region).write(&mut bytes);
-            }
-        }
-        let page = tenants::tenants_after(view, after, PAGE_TENANTS)?;
-        let mut next = match page.last().filter(|_| page.len() == PAGE_TENANTS) {
-            Some(last) => Next::Tenants(Some(last.id)),
-            None => Next::Over,
-        };
-        let directory = View::of(&self.node.directory()?)?;
-        let name_keys = try_join_all(
-            page.iter()
-                .map(|tenant| self.name_key(&directory, tenant, with_names)),
-        )
-        .await?;
-        for (tenant, name_key) in page.into_iter().zip(name_keys) {
-            let id = tenant.id;
-            Frame::Tenant(Box::new(tenant.clone())).write(&mut bytes);
-            if let Some(form) = name_key {
-                Frame::NameKey(id, form).write(&mut bytes);
-            }
-            for (_, hash) in ApiKey::hashes_of(&directory, id, MAX_ALL_KEYS)? {
-                let key = ApiKey::load(&directory, hash)?;
-                let key = key.filter(|key| {
-                    let is_valid = key.is_valid(self.node.clock.now());
-                    tenant.erased.is_none() && is_valid && tenant.role_of(key).is_some()
-                });
-                if let Some(key) = key {
-                    Frame::ApiKey(hash, key).write(&mut bytes);
-                }
-            }
-            if bytes.len() >= PIECE_BYTES {
-                next = Next::Tenants(Some(id));
-                break;
-            }
-        }
-        Ok(Piece {
-            bytes,
-            next,
-            sessions: 0,
-        })
-    }
 }
 
 /// How long the threads that serve requests have worked so far.
@@ -325,6 +233,7 @@ fn after(key: SessionKey) -> Next {
 /// Reads sessions of a shard into pieces.
 struct Reader {
     view: View,
+    key_rows: Arc<ReadAhead<View>>,
     ring: Arc<KeyRing>,
     /// As in [`ExportRequest::since`].
     since: Option<UnixMillis>,
@@ -412,7 +321,7 @@ impl Reader {
         let SessionKey { tenant, session } = key;
         let keys = match self.tenant.take().filter(|(known, _)| *known == tenant) {
             Some((_, keys)) => keys,
-            None => TenantKeys::load(&self.view, tenant)?,
+            None => TenantKeys::load(&self.key_rows, tenant)?,
         };
         if keys.erased.is_none() {
             match record {
@@ -449,7 +358,7 @@ impl Reader {
     ) -> Result<(), ContentError> {
         let SessionKey { tenant, session } = session_key;
         piece.sessions += 1;
-        let form = self.view.get(&Key::WrappedKey(tenant, session))?;
+        let form = self.key_rows.get(&Key::WrappedKey(tenant, session))?;
         let form = form.ok_or(ContentError::Missing("a session's key"))?;
         let form = self.ring.wrap_for_transport(keys, session_key, &form)?;
         Frame::Key(tenant, session, form).write(&mut piece.bytes);

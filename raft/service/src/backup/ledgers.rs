@@ -18,10 +18,11 @@ use model::shard::{
     self, BillingStep, Command, LedgerHead, LedgerOrigin, LedgerPart, LedgerPosition,
     LedgerRestore, LedgerSummary, Outcome, Rejection,
 };
-use model::state::StateError;
+use model::state::{Key, StateError, StateRead as _};
 use tokio::time::Instant;
 
-use super::{Backups, STEP_TIMEOUT};
+use super::read_ahead::ReadAhead;
+use super::{Backups, PAGE_TENANTS, STEP_TIMEOUT};
 use crate::billing::ledgers::DELIVERY_TIMEOUT;
 use crate::error::TryError;
 use crate::node::view::View;
@@ -29,8 +30,6 @@ use raft_api::shard::ShardGroup;
 
 /// Records in one part.
 const PAGE_RECORDS: usize = 1000;
-/// Tenants that are read at a time.
-const PAGE_TENANTS: usize = 256;
 /// Ledgers that are restored at a time.
 const CONCURRENT_LEDGERS: usize = 16;
 
@@ -43,7 +42,7 @@ struct Pending {
 
 /// Reads the ledgers of a shard into frames.
 pub(super) struct LedgerReader {
-    view: View,
+    view: ReadAhead<View>,
     /// The next one is last.
     pending: Vec<Pending>,
     cluster: [u8; 16],
@@ -130,22 +129,21 @@ impl Backups {
         self.node.needs_format(Format::LEDGER_EVENTS)?;
         self.node.meta()?.barrier(STEP_TIMEOUT).await?;
         // The view has all of a ledger only if the meta group names this group both before and after it is taken.
-        let before = self.node.read_meta(|meta| Ok(meta.clone()))?;
+        let meta_view = || self.node.read_meta(|meta| Ok(meta.clone()));
+        let before = ReadAhead::new(meta_view()?);
         group.barrier(STEP_TIMEOUT).await?;
-        let (view, links) = (View::of(group)?, self.node.links()?);
+        let (view, links) = (ReadAhead::new(View::of(group)?), self.node.links()?);
         self.node.meta()?.barrier(STEP_TIMEOUT).await?;
-        let (mut pending, mut after) = (Vec::new(), None);
+        let meta = ReadAhead::new(meta_view()?);
+        let (mut pending, mut from) = (Vec::new(), TenantId(0));
         let has_audit_logs = self.node.writes_format(Format::BACKUP_SERVICE)?;
         let mut operator = has_audit_logs.then_some(TenantId::OPERATOR);
         loop {
-            let page = self.node.tenants_after(after, PAGE_TENANTS)?;
+            let rows = meta.scan(&Key::Tenant(from), PAGE_TENANTS)?;
+            let page: Vec<_> = rows.iter().filter_map(|(key, _)| key.tenant()).collect();
             let Some(last) = page.last() else { break };
-            after = Some(last.id);
-            for tenant in operator
-                .take()
-                .into_iter()
-                .chain(page.iter().map(|record| record.id))
-            {
+            from = TenantId(last.0.saturating_add(1));
+            for tenant in operator.take().into_iter().chain(page) {
                 if self.regions.ledger_of(&links, tenant)? != group.id()
                     || group.id().is_records()
                         && RecordPlace::load(&before, tenant)?
@@ -164,9 +162,7 @@ impl Backups {
                     let why = "a ledger lacks records that the earlier backup has";
                     return Err(Refused::Invalid(why.to_owned()).into());
                 }
-                let start = self
-                    .node
-                    .read_meta(|meta| BillingStart::load(meta, tenant))?;
+                let start = BillingStart::load(&meta, tenant)?;
                 pending.push(Pending {
                     tenant,
                     start,

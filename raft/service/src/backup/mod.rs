@@ -1,5 +1,6 @@
 //! Restores backups. `sessions.rs` has the part for sessions, `export.rs` the other direction, `ledgers.rs` both for ledgers
 //! and audit logs, `check.rs` a trial, `guard.rs` the check for spent tokens, and `schedule.rs` the state of scheduled backups.
+//! An export reads tenants with `tenants.rs`, and their small rows through `read_ahead.rs`.
 //!
 //! Content is restored as it was sealed. Keys arrive wrapped by the master key (`wrap.rs`).
 
@@ -7,8 +8,10 @@ mod check;
 mod export;
 pub(crate) mod guard;
 mod ledgers;
+mod read_ahead;
 mod schedule;
 pub(crate) mod sessions;
+mod tenants;
 
 pub use export::Export;
 
@@ -44,6 +47,12 @@ use crate::webhooks::endpoints::Endpoints;
 
 /// How long each command or barrier may take.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+/// About how many bytes a piece of an export has.
+const PIECE_BYTES: usize = 1 << 20;
+/// Tenants that an export reads at a time.
+const PAGE_TENANTS: usize = 256;
+/// Size of an export's jobs for the worker threads: large enough to keep them off the threads that serve requests.
+const WORK_BYTES: usize = usize::MAX;
 
 impl Service {
     /// Authenticates the hash of a backup under the master key with this number, or under the one in use. Returns the
