@@ -65,7 +65,8 @@ struct Args {
     /// Measured time of each load, in seconds. Default: 6, and 60 for scale-out, because nodes store activity once a minute.
     #[arg(long)]
     seconds: Option<f64>,
-    /// Warm-up time before each load, in seconds. Default: 2, and 10 for scale-out.
+    /// Warm-up time before each load, in seconds. Default: 2, and 75 for scale-out, because nodes first store the activity
+    /// of the loads that have filled their caches.
     #[arg(long)]
     warm_up: Option<f64>,
     /// Path of the `pspd` program, and settings for its nodes: `PATH[,KEY=VALUE]...`. If it is repeated, the programs take
@@ -139,7 +140,7 @@ async fn compare_clusters(args: &Args) -> Result<(), String> {
         rate: (!args.full_speed).then(|| args.rate.get().into()),
         replicas: args.replicas,
         time: seconds(args.seconds.unwrap_or(60.0), "seconds")?,
-        warm_up: seconds(args.warm_up.unwrap_or(10.0), "warm-up")?,
+        warm_up: seconds(args.warm_up.unwrap_or(75.0), "warm-up")?,
     };
     let mut setups = Vec::new();
     for logins in args.logins.iter().map(|logins| logins.get()) {
