@@ -200,8 +200,8 @@ async fn work(shared: Arc<Mutex<Client>>, client: usize, stop: CancellationToken
         };
         let present = shared.lock().clone();
         let (operation, _) = present.perform(request).await;
-        let is_missing = operation.status == Some(404);
-        assert!(!is_missing && operation.broken.is_none(), "{operation:?}");
+        let is_done = matches!(operation.status, Some(200..300));
+        assert!(is_done && operation.broken.is_none(), "{operation:?}");
         if action == Action::Create {
             sessions.push(operation.session);
         }
@@ -213,7 +213,12 @@ async fn work(shared: Arc<Mutex<Client>>, client: usize, stop: CancellationToken
 async fn three_nodes_with_three_shards_become_seven_by_the_autoscaler_and_carry_half_as_much_again()
 {
     let percent: u32 = variable("PERCENT").unwrap_or(13);
-    let region = || dev().with_setting("cluster.shards=3");
+    // A short window has nodes measure their load more often, which must cost both clusters the same.
+    let region = || {
+        dev()
+            .with_setting("cluster.shards=3")
+            .with_setting("scale.window=3s")
+    };
     let mut fixed = start_balanced(region().with_setting("cluster.auto_split=false")).await;
 
     let (folder, cluster) = (tempfile::tempdir().expect("a folder"), region());
@@ -229,7 +234,6 @@ async fn three_nodes_with_three_shards_become_seven_by_the_autoscaler_and_carry_
         // A node reads its quota when it starts, and gets it only after that.
         format!("scale.cores={}", f64::from(percent) / 100.0),
         "scale.cpu=0.4".to_owned(),
-        "scale.window=3s".to_owned(),
         "scale.pause=5s".to_owned(),
     ];
     let settings = settings.iter().map(String::as_str);
