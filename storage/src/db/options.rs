@@ -1,7 +1,7 @@
 //! What all tablets of a process share (a memory budget and a few threads), and the RocksDB options of each tablet.
 //!
 //! - All tablets together stay within about `memory_bytes`. Their write buffers have up to an eighth of it (but
-//!   512 KiB each at least), their value caches up to half. Block cache and memtables share the rest.
+//!   512 KiB each at least), their value caches as much. Block cache and memtables share the rest.
 //! - The number of open files of a tablet is limited.
 //! - RocksDB's write-ahead log is off, because the Raft log replays what a crash undoes.
 //! - Values from [`MIN_BLOB_BYTES`] are stored in blob files, so compactions do not copy them with the keys. They are
@@ -70,7 +70,7 @@ pub struct EngineStats {
     pub cache_bytes: u64,
     /// Bytes of the cache that are in use and cannot be evicted.
     pub cache_pinned_bytes: u64,
-    /// The bytes that all tablets may use. The cache has three eighths to three quarters of them.
+    /// The bytes that all tablets may use. The cache has three quarters of them or more.
     pub cache_limit_bytes: u64,
     /// Bytes in memtables.
     pub memtable_bytes: u64,
@@ -107,14 +107,14 @@ impl RocksEngine {
     /// # Errors
     /// When RocksDB cannot start its threads.
     pub fn new(config: StateConfig) -> Result<Self, TabletError> {
-        // Each request reads a record, and finds it far sooner in a value cache than in a cached block.
-        let first = config.memory_bytes.min(StateConfig::default().memory_bytes);
-        let values = first / 8 + (config.memory_bytes - first) / 2;
-        let buffers = (config.memory_bytes / 8).min(MAX_USABLE_BYTES);
-        let rest = config.memory_bytes - values - buffers;
-        let cache = Cache::new_lru_cache(rest);
-        let memtables =
-            WriteBufferManager::new_write_buffer_manager_with_cache(rest / 2, false, cache.clone());
+        let values = config.memory_bytes / 8;
+        let buffers = values.min(MAX_USABLE_BYTES);
+        let cache = Cache::new_lru_cache(config.memory_bytes - values - buffers);
+        let memtables = WriteBufferManager::new_write_buffer_manager_with_cache(
+            config.memory_bytes / 8 * 3,
+            false,
+            cache.clone(),
+        );
         let mut env = Env::new().map_err(|e| TabletError::rocksdb("start of threads", &e))?;
         env.set_low_priority_background_threads(i32::from(config.compaction_threads.max(1)));
         env.set_high_priority_background_threads(1);

@@ -51,7 +51,7 @@ fn locate(
     group: GroupId,
     key: SessionKey,
 ) -> Result<Result<(Live, bool), Absence>, TryError> {
-    let record = match Record::load_shared(view, key)? {
+    let record = match Record::load(view, key.tenant, key.session)? {
         Some(Record::Erased(_)) => return Ok(Err(Absence::Gone)),
         Some(Record::Tombstone(tombstone)) => {
             let kept = tombstone.restorable.map(|live| (*live, true));
