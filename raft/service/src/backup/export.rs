@@ -35,8 +35,7 @@ use crate::node::view::View;
 /// Records that are read at a time.
 const PAGE_RECORDS: usize = 256;
 
-/// After each piece, an export pauses for this many times as long as the piece took. So it takes a smaller share of a
-/// busy node's time.
+/// On a busy node, an export pauses after each piece for this many times as long as the piece took.
 const PAUSE_FACTOR: u32 = 3;
 /// A node is busy while its serving threads use at least `1 / BUSY_DIVISOR` of a CPU.
 const BUSY_DIVISOR: u32 = 4;

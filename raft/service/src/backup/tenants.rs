@@ -34,7 +34,7 @@ struct Exported {
 }
 
 impl Backups {
-    /// The frames of some tenants after this one, and the last of them, if any. The first frames are the plans.
+    /// The frames of the next page of tenants, and its last tenant unless it is empty. The first page begins with the plans.
     pub(super) async fn tenants_after(
         self: &Arc<Self>,
         meta: View,
