@@ -133,17 +133,27 @@ fn a_new_login_that_may_be_for_either_host_leaves_a_doubt_until_each_has_worked(
 
 #[test]
 fn shared_credentials_leave_a_doubt_whenever_the_other_host_becomes_known() {
+    let new_login = SaveBySite {
+        is_new_login: true,
+        ..only(&[A])
+    };
     for (before, after) in [
         (".a=1", ".a=2"),
         (".a=1 www.a=1", ".a=2 www.a=1"),
         ("api.a=1", "api.a=1 test.a=1"),
         ("api.a=1 www.a~dark", "api.a=2 www.a~dark"),
     ] {
-        for known in [LIVE, STAGING] {
+        for (known, by_site) in [
+            (LIVE, None),
+            (STAGING, None),
+            (LIVE, Some(&new_login)),
+            (STAGING, Some(&new_login)),
+        ] {
             let mut session = Session::with(before);
             session.see(true, checked(known));
             session.see(false, checked(LIVE));
-            session.put(after);
+            session.write(body(after), by_site).unwrap();
+            assert_ne!(session.status(A).health, Health::NeedsLogin, "{after}");
             assert_eq!(session.failing().is_empty(), known == LIVE, "{after}");
             assert_eq!(session.see(true, checked(STAGING)), Health::Unknown);
             assert_eq!(session.failing(), [LIVE], "{after}");
