@@ -85,6 +85,13 @@ impl Cluster {
         self
     }
 
+    /// Starts with as many shards as a user's cluster does, instead of [`crate::SHARDS`].
+    pub fn with_default_shards(mut self) -> Self {
+        self.args
+            .retain(|argument| !argument.starts_with("--set=cluster.shards="));
+        self
+    }
+
     /// Sets the program of later commands, as in an upgrade. A running `pspd dev` keeps its own.
     pub fn with_program(mut self, program: impl Into<PathBuf>) -> Self {
         self.program = program.into();

@@ -123,7 +123,8 @@ async fn with_tenants(count: usize) -> [Measured; 3] {
     let (setting, _sink) = listen(move |stream| take_invoices(stream, sender.clone())).await;
     let (began, ahead) = (Instant::now(), ahead_of_the_end(REST_OF_MONTH));
     let program = variable("PSPD_PROGRAM").unwrap_or_else(|| PSPD.to_owned());
-    let cluster = Cluster::new(program).with_clock_ahead(ahead.as_secs().cast_signed());
+    let cluster = Cluster::new(program).with_default_shards();
+    let cluster = cluster.with_clock_ahead(ahead.as_secs().cast_signed());
     let mut cluster = cluster.with_setting(&setting).start().await;
     let created = measure(&cluster, add_tenants(&cluster, count)).await;
     println!("{count} tenants, creation: {created:.2?}");

@@ -46,7 +46,8 @@ async fn any_login_loads_15_seconds_after_the_loss_of_its_region() {
     let logins: usize = variable("LOGINS").unwrap_or(20_000);
     let nodes: usize = variable("NODES").unwrap_or(1);
     let program = variable("PSPD_PROGRAM").unwrap_or_else(|| PSPD.to_owned());
-    let cluster = Cluster::new(program).with_nodes(nodes).with_regions(FAR);
+    let cluster = Cluster::new(program).with_default_shards();
+    let cluster = cluster.with_nodes(nodes).with_regions(FAR);
     let mut fleet = Fleet::of(cluster.start().await);
     fleet.set_geo_sync();
     fleet.until_records_span().await;
