@@ -86,6 +86,7 @@ class Connection:
         try:
             if self._is_aborted:
                 self.abort()
+            self._limit_silence()
             yield http
         except BaseException:
             http.close()
@@ -96,6 +97,12 @@ class Connection:
             else:
                 pool.keep(Idle(way, http, self._socket))
             self._socket = None
+
+    def _limit_silence(self) -> None:
+        """The node of a kept connection may have died without a reset. It gets as long to take bytes as to connect."""
+        if self._socket and (option := getattr(socket, "TCP_USER_TIMEOUT", None)):
+            with suppress(OSError):
+                self._socket.setsockopt(socket.IPPROTO_TCP, option, int(_CONNECT_TIMEOUT * 1000))
 
     def trace(self, event: str, details: dict[str, Any]) -> None:
         """For httpx's extension `trace`. A failure's type does not tell whether it is of the tunnel or the request."""

@@ -24,6 +24,7 @@ from ._retries import Attempt, Attempts, Cluster, Request
 MAX_ANSWER_BYTES = 256 * 1024 * 1024
 """A session has at most 50 MiB, and some forms are longer than the stored one."""
 FAILURES = (httpx.HTTPError, asyncio.TimeoutError, ssl.SSLError)
+_THREAD_POLL = 0.02
 
 
 class _Exchange:
@@ -75,24 +76,46 @@ class _Exchange:
         except FAILURES as failure:
             return self.fail(failure)
 
+    def _run_into(self, future: futures.Future[Answer | PSPError]) -> None:
+        try:
+            future.set_result(self.run())
+        except Exception as failure:
+            future.set_exception(failure)
+
+    def _start_thread(self, future: futures.Future[Answer | PSPError]) -> bool:
+        """Unlike that of an executor, the attempt's thread does not delay the end of the process."""
+        with suppress(RuntimeError):
+            threading.Thread(target=contextvars.copy_context().run, args=(self._run_into, future), daemon=True).start()
+            return True
+        return False
+
     def start(self, *, in_thread: bool) -> futures.Future[Answer | PSPError]:
-        """Runs the attempt. Unlike that of an executor, its thread does not delay the end of the process."""
-        future: futures.Future[Answer | PSPError] = futures.Future()
-        future.set_running_or_notify_cancel()
-
-        def run() -> None:
-            try:
-                future.set_result(self.run())
-            except Exception as failure:
-                future.set_exception(failure)
-
-        if in_thread:
-            # No thread can start while the interpreter shuts down.
-            with suppress(RuntimeError):
-                threading.Thread(target=contextvars.copy_context().run, args=(run,), daemon=True).start()
-                return future
-        run()
+        """Runs the attempt, on this thread if no other can start."""
+        future = _running_future()
+        if not (in_thread and self._start_thread(future)):
+            self._run_into(future)
         return future
+
+    async def start_async(self) -> asyncio.Future[Answer | PSPError]:
+        """Runs the attempt on a thread. At the system's limit of threads, it waits for one."""
+        future = _running_future()
+        while not self._start_thread(future):
+            # No thread can start while the interpreter shuts down.
+            if not threading.main_thread().is_alive():
+                self._run_into(future)
+                break
+            if time.monotonic() > self._end:
+                text = "The system starts no more threads: send fewer requests at a time."
+                future.set_result(PSPError(text, code="unreachable"))
+                break
+            await asyncio.sleep(_THREAD_POLL)
+        return asyncio.wrap_future(future)
+
+
+def _running_future() -> futures.Future[Answer | PSPError]:
+    future: futures.Future[Answer | PSPError] = futures.Future()
+    future.set_running_or_notify_cancel()
+    return future
 
 
 def send(cluster: Cluster, request: Request) -> Answer:
@@ -124,7 +147,7 @@ async def send_async(cluster: Cluster, request: Request) -> Answer:
         while True:
             if attempt := attempts.next():
                 exchange = _Exchange(cluster, request, attempt)
-                running[asyncio.wrap_future(exchange.start(in_thread=True))] = exchange
+                running[await exchange.start_async()] = exchange
             if not running:
                 await asyncio.sleep(attempts.wait or 0)
             elif done := (await asyncio.wait(running, timeout=attempts.wait, return_when=asyncio.FIRST_COMPLETED))[0]:
