@@ -69,7 +69,7 @@ impl FromStr for ByteSize {
     type Err = BadUnit;
 
     fn from_str(text: &str) -> Result<Self, BadUnit> {
-        let what = "a size such as 512KiB, 256MiB or 4GiB";
+        let what = "a size in whole units, such as 512KiB, 1536MiB or 4GiB";
         parse(text, &SIZES).map(Self).ok_or_else(|| BadUnit {
             text: text.to_owned(),
             what,

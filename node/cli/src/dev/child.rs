@@ -46,6 +46,15 @@ pub(super) struct Started {
     signals: mpsc::Receiver<Signal>,
 }
 
+/// The error with which a node has ended, if its log ends with one.
+pub(super) fn last_error(log: &Path) -> Option<String> {
+    let text = fs::read_to_string(log).ok()?;
+    let (_, error) = text.rsplit_once("pspd: error: ")?;
+    // Log records follow the error of an earlier start.
+    let is_last = !error.lines().any(|line| line.starts_with('{'));
+    is_last.then(|| error.trim().to_owned())
+}
+
 /// Starts the node at this position.
 ///
 /// # Errors

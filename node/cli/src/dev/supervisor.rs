@@ -331,7 +331,9 @@ impl Supervisor {
                 "the cluster has removed node {node}, so it has ended"
             ));
         } else if self.booting && !wanted {
-            let text = format!("node {node} ended while it started ({how})");
+            let cause = child::last_error(&log).map(|cause| format!(": {cause}"));
+            let cause = cause.unwrap_or_default();
+            let text = format!("node {node} ended while it started ({how}){cause}");
             return Err(
                 Problem::new(Exit::Failed, text).hint(format!("its log: {}", log.display()))
             );

@@ -102,3 +102,14 @@ fn a_named_folder_is_not_overruled_by_a_profile_in_a_variable() {
     user.text("profile set prod --endpoint http://127.0.0.1:0 --key-file key");
     user.complains("session ls --data elsewhere", 2, "no API key");
 }
+
+#[test]
+fn a_wrong_setting_of_a_local_cluster_is_named() {
+    let ports = kit::Ports::reserve();
+    let line = format!(
+        "dev --nodes 1 --port {} --data cluster --set storage.memory=1.75GiB",
+        ports.first
+    );
+    let said = User::new().ends(&line, 1);
+    assert!(said.contains("`1.75GiB` is not a size in whole"), "{said}");
+}

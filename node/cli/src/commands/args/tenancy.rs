@@ -116,7 +116,7 @@ pub(crate) struct TenantChanges {
     /// Copies of the tenant's sessions in other regions, instead of the plan's. `plan` restores the plan's.
     #[arg(long, value_enum)]
     pub(crate) copies: Option<CopiesMode>,
-    /// How many regions have a copy of each session: 2 or more, or `all`.
+    /// How many other regions have a copy of each session: 2 or more, or `all`.
     #[arg(long, value_name = "COUNT")]
     pub(crate) copy_count: Option<String>,
     /// With `geo-sync`: what happens to writes, and to reads that are not local, while the successor region does not
