@@ -35,13 +35,20 @@ struct Measured {
     slowest_load: Duration,
 }
 
-/// A usage sink that notes which of the test's tenants have an invoice.
-async fn take_invoices(mut stream: TcpStream, billed: watch::Sender<BTreeSet<String>>) {
+type Tenants = BTreeSet<String>;
+
+/// A usage sink that notes which of the test's tenants have a ledger record, and which an invoice.
+async fn take_events(mut stream: TcpStream, [used, billed]: [watch::Sender<Tenants>; 2]) {
     while let Some((_, body)) = request(&mut stream).await {
         for event in serde_json::from_slice::<Vec<Value>>(&body).unwrap() {
             let tenant = event["subject"].as_str().unwrap();
-            if event["type"].as_str().unwrap().contains("invoice") && tenant.starts_with("many-") {
-                billed.send_if_modified(|billed| billed.insert(tenant.to_owned()));
+            let tenants = match event["type"].as_str().unwrap() {
+                "dev.psp.usage.record" => &used,
+                "dev.psp.invoice.closed" => &billed,
+                _ => continue,
+            };
+            if tenant.starts_with("many-") {
+                tenants.send_if_modified(|tenants| tenants.insert(tenant.to_owned()));
             }
         }
         if stream
@@ -119,8 +126,9 @@ async fn measure(cluster: &Cluster, step: impl Future<Output = ()>) -> Measured 
 
 /// Measures the [`STEPS`] in a new cluster.
 async fn with_tenants(count: usize) -> [Measured; 3] {
-    let (sender, mut billed) = watch::channel(BTreeSet::new());
-    let (setting, _sink) = listen(move |stream| take_invoices(stream, sender.clone())).await;
+    let senders = [(); 2].map(|()| watch::Sender::new(Tenants::new()));
+    let [mut used, mut billed] = senders.each_ref().map(watch::Sender::subscribe);
+    let (setting, _sink) = listen(move |stream| take_events(stream, senders.clone())).await;
     let (began, ahead) = (Instant::now(), ahead_of_the_end(REST_OF_MONTH));
     let program = variable("PSPD_PROGRAM").unwrap_or_else(|| PSPD.to_owned());
     let cluster = Cluster::new(program).with_default_shards();
@@ -128,6 +136,14 @@ async fn with_tenants(count: usize) -> [Measured; 3] {
     let mut cluster = cluster.with_setting(&setting).start().await;
     let created = measure(&cluster, add_tenants(&cluster, count)).await;
     println!("{count} tenants, creation: {created:.2?}");
+    // Backups give way to a busy node, and the nodes still send the usage of the new tenants.
+    let sent = measure(&cluster, async {
+        let has_all = used.wait_for(|used| used.len() == count);
+        let waited = timeout(Duration::from_mins(5), has_all).await;
+        drop(waited.expect("the sink gets all records").unwrap());
+    })
+    .await;
+    println!("{count} tenants, rest of their usage: {sent:.2?}");
     let listed = cluster.run("tenant ls");
     let own = listed.lines().filter(|line| line.starts_with("many-"));
     assert_eq!(own.count(), count);
