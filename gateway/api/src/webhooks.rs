@@ -16,6 +16,9 @@ pub struct WebhookInput {
     /// One or more of `login.needs_login`, `login.ends_soon`, `session.deleted`, `usage.mark` and `invoice.closed`. The
     /// default is all five.
     pub events: Option<Vec<String>>,
+    /// `json`, or `slack` for messages that people read. The default is `slack` for `hooks.slack.com`, and otherwise `json`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub format: Option<String>,
 }
 
 /// A webhook endpoint, without its secret.
@@ -23,8 +26,11 @@ pub struct WebhookInput {
 pub struct Webhook {
     /// Its id.
     pub id: String,
-    /// The URL to which events are posted.
+    /// The URL to which events are posted. For `slack`, its path is a secret and is left out.
     pub url: String,
+    /// `slack`, if the endpoint takes messages instead of JSON events.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub format: Option<String>,
     /// The types of events that it gets.
     pub events: Vec<String>,
     /// When it was registered.

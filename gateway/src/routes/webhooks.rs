@@ -81,8 +81,13 @@ async fn check_address(call: &Call, url: &str) -> Result<(), ApiError> {
 
 pub(super) async fn add(mut call: Call) -> Result<Response, ApiError> {
     let received = call.json_body().await?;
-    let WebhookInput { url, events } = parse_json(&received.bytes)?;
+    let WebhookInput {
+        url,
+        events,
+        format,
+    } = parse_json(&received.bytes)?;
     let (host, kinds) = (input::host_of(&url)?, input::kinds_of(events.as_deref())?);
+    let format = input::format_of(format.as_deref(), &host, call.app.tenancy.format())?;
     let idempotency = call.idempotency(&received).await?;
     let (id, now) = (new_id(&call, idempotency.as_ref()), call.app.clock.now());
     let (store, tenant) = (call.app.tenancy.webhooks(), call.caller.tenant);
@@ -93,6 +98,7 @@ pub(super) async fn add(mut call: Call) -> Result<Response, ApiError> {
         let target = Target {
             url: url.clone(),
             secret: input::new_secret(),
+            format,
         };
         let endpoint = Endpoint {
             id,
@@ -119,7 +125,7 @@ pub(super) async fn add(mut call: Call) -> Result<Response, ApiError> {
         Some((endpoint, queue, target))
     };
     let (endpoint, queue, target) = stored.await.ok_or(interface::Failure::Unknown)?;
-    if target.url != url || endpoint.kinds != kinds {
+    if target.url != url || target.format != format || endpoint.kinds != kinds {
         return Err(Code::KeyReused.into());
     }
     if now.since(endpoint.created) > IDEMPOTENCY_TTL {
@@ -129,7 +135,7 @@ pub(super) async fn add(mut call: Call) -> Result<Response, ApiError> {
         return Err(ApiError::new(Code::KeyReused, text));
     }
     let made = MadeWebhook {
-        details: answers::endpoint(&endpoint, &queue, url),
+        details: answers::endpoint(&endpoint, &queue, &target),
         secret: target.secret,
     };
     send_json(&call, StatusCode::CREATED, &made).await
@@ -150,7 +156,7 @@ pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
     let webhooks = endpoints
         .iter()
         .zip(targets)
-        .map(|((endpoint, queue), target)| answers::endpoint(endpoint, queue, target.url))
+        .map(|((endpoint, queue), target)| answers::endpoint(endpoint, queue, &target))
         .collect();
     send_json(&call, StatusCode::OK, &Webhooks { webhooks }).await
 }
@@ -203,7 +209,7 @@ pub(super) async fn send_test(call: Call) -> Result<Response, ApiError> {
 pub(super) async fn resume(call: Call) -> Result<Response, ApiError> {
     let webhooks = load(&call).await?;
     let (endpoint, queue) = named(&call, &webhooks)?;
-    let mut shown = answers::endpoint(endpoint, queue, target_of(&call, endpoint).await?.url);
+    let mut shown = answers::endpoint(endpoint, queue, &target_of(&call, endpoint).await?);
     if shown.paused {
         let (admin, step) = (call.audited_admin()?, WebhookStep::Resume(endpoint.id));
         grant(&call, &admin, &webhooks, "webhook.resume", &shown.id, step).await?;

@@ -2,14 +2,19 @@
 
 use api::webhooks::{Deliveries, Delivery, DeliveryStatus, Webhook, WebhookCounts, WebhookTest};
 use model::date::format_date;
-use model::shard::webhooks::{AttemptResult, DeliveryReport, Endpoint, Queue};
+use model::shard::webhooks::{AttemptResult, DeliveryReport, Endpoint, EventFormat, Queue, Target};
 
 use super::body::event_id;
 
-pub(crate) fn endpoint(endpoint: &Endpoint, queue: &Queue, url: String) -> Webhook {
+pub(crate) fn endpoint(endpoint: &Endpoint, queue: &Queue, target: &Target) -> Webhook {
+    let (url, format) = match target.format {
+        EventFormat::Json => (target.url.clone(), None),
+        EventFormat::Slack => (origin_of(&target.url), Some("slack".to_owned())),
+    };
     Webhook {
         id: endpoint.id.to_string(),
         url,
+        format,
         events: endpoint
             .kinds
             .iter()
@@ -20,6 +25,12 @@ pub(crate) fn endpoint(endpoint: &Endpoint, queue: &Queue, url: String) -> Webho
         disabled: queue.is_gone,
         counts: counts(queue),
     }
+}
+
+fn origin_of(url: &str) -> String {
+    let parts = url.parse::<http::Uri>().unwrap_or_default().into_parts();
+    let origin = parts.scheme.zip(parts.authority);
+    origin.map_or_else(String::new, |(scheme, host)| format!("{scheme}://{host}/"))
 }
 
 const fn counts(queue: &Queue) -> WebhookCounts {

@@ -3,6 +3,9 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::Uri;
+use interface::Failure;
+use model::format::Format;
+use model::shard::webhooks::EventFormat;
 use model::tenant::{WebhookKind, WebhookKinds, title_of};
 
 use crate::error::{ApiError, Code};
@@ -61,6 +64,27 @@ pub(crate) fn kinds_of(names: Option<&[String]>) -> Result<WebhookKinds, ApiErro
             "`events` is empty: leave it out, or name some of {offered}"
         ))),
         Some(names) => names.iter().map(named).collect(),
+    }
+}
+
+/// The format with this name. Without a name, the one that the host takes. `written` is the cluster's data format.
+pub(crate) fn format_of(
+    name: Option<&str>,
+    host: &str,
+    written: Format,
+) -> Result<EventFormat, ApiError> {
+    let has_notices = written >= Format::NOTICES;
+    match name {
+        None if has_notices && host.eq_ignore_ascii_case("hooks.slack.com") => {
+            Ok(EventFormat::Slack)
+        }
+        None | Some("json") => Ok(EventFormat::Json),
+        Some("slack") if has_notices => Ok(EventFormat::Slack),
+        Some("slack") => Err(Failure::Upgrading.into()),
+        Some(other) => Err(invalid(format!(
+            "There is no format {:?}: use json or slack",
+            title_of(other)
+        ))),
     }
 }
 

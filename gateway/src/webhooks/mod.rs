@@ -5,12 +5,15 @@
 //! | `input.rs` | checks the URL and the events of a new endpoint |
 //! | `answers.rs` | endpoints and deliveries in answers |
 //! | `body.rs` | the bodies of events |
+//! | `slack.rs` | events as a message for people |
 
 pub(crate) mod answers;
 mod body;
 pub(crate) mod input;
+mod slack;
 
 pub use body::{Message, message};
+pub use slack::{MAX_SLACK_EVENTS, slack_message};
 
 use async_trait::async_trait;
 

@@ -279,7 +279,12 @@ fn start_deliveries(
     tasks.start("deliver", async move {
         Box::pin(delivering.run_background()).await;
     });
-    let webhooks = WebhookSender::new(Arc::clone(service.webhook_queue()), guard)?;
+    let public_url = config
+        .public_url
+        .all()
+        .next()
+        .map(|(_, url)| url.to_owned());
+    let webhooks = WebhookSender::new(Arc::clone(service.webhook_queue()), guard, public_url)?;
     tasks.start("webhooks", webhooks.run());
     if let Some(sink) = UsageSink::from_config(config, service)? {
         tasks.start("sink", sink.run());

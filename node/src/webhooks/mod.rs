@@ -17,7 +17,8 @@ use environment::exit::Problem;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use gateway::WebhookSigner;
-use model::shard::webhooks::{Attempt, AttemptResult, Hold};
+use gateway::webhooks::{MAX_SLACK_EVENTS, message, slack_message};
+use model::shard::webhooks::{Attempt, AttemptResult, EventFormat, Hold};
 use service::{DueEndpoint, EndpointKey, WebhookQueue};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -35,16 +36,29 @@ const TURN_TIME: Duration = Duration::from_secs(2);
 /// Pause of an endpoint whose results could not be written to the log.
 const UNRECORDED_PAUSE: Duration = Duration::from_secs(1);
 
+/// Pause after a message to Slack, which takes about one a second. Events of that time share the next message.
+const SLACK_PAUSE: Duration = Duration::from_secs(2);
+
 /// Calls the endpoints of tenants.
 pub(crate) struct WebhookSender {
     queue: Arc<WebhookQueue>,
     client: GuardedClient,
+    /// The cluster's address, for links to the console.
+    public_url: Option<String>,
 }
 
 impl WebhookSender {
-    pub(crate) fn new(queue: Arc<WebhookQueue>, guard: AddressGuard) -> Result<Self, Problem> {
+    pub(crate) fn new(
+        queue: Arc<WebhookQueue>,
+        guard: AddressGuard,
+        public_url: Option<String>,
+    ) -> Result<Self, Problem> {
         let client = GuardedClient::new(guard)?;
-        Ok(Self { queue, client })
+        Ok(Self {
+            queue,
+            client,
+            public_url,
+        })
     }
 
     /// Sends events until it is dropped.
@@ -85,6 +99,8 @@ impl WebhookSender {
         }
         if !is_recorded {
             sleep(UNRECORDED_PAUSE).await;
+        } else if endpoint.target.format == EventFormat::Slack {
+            sleep(SLACK_PAUSE).await;
         }
         endpoint.key
     }
@@ -96,12 +112,17 @@ impl WebhookSender {
         let Ok(signer) = WebhookSigner::new(&endpoint.target.secret) else {
             return (attempts, None);
         };
-        for delivery in deliveries {
-            let message = gateway::webhooks::message(
-                &endpoint.tenant_name,
-                &delivery.event,
-                &delivery.details,
-            );
+        let (tenant, is_slack) = (
+            &endpoint.tenant_name,
+            endpoint.target.format == EventFormat::Slack,
+        );
+        for joined in deliveries.chunks(if is_slack { MAX_SLACK_EVENTS } else { 1 }) {
+            let message = if is_slack {
+                let events = joined.iter().map(|due| (&due.event, &due.details));
+                slack_message(tenant, self.public_url.as_deref(), events)
+            } else {
+                message(tenant, &joined[0].event, &joined[0].details)
+            };
             let (result, hold) = self
                 .client
                 .post(&endpoint.target.url, &signer, message)
@@ -112,12 +133,12 @@ impl WebhookSender {
                 "failed"
             };
             metrics::counter!(WEBHOOK_ATTEMPTS, "outcome" => outcome).increment(1);
-            attempts.push(Attempt {
-                place: delivery.place,
+            attempts.extend(joined.iter().map(|due| Attempt {
+                place: due.place,
                 result,
-            });
+            }));
             let takes_more = matches!(result, AttemptResult::Status(status) if !matches!(status, 429 | 502..=504));
-            if hold.is_some() || !takes_more || began.elapsed() > TURN_TIME {
+            if is_slack || hold.is_some() || !takes_more || began.elapsed() > TURN_TIME {
                 return (attempts, hold);
             }
         }

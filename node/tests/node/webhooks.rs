@@ -61,3 +61,46 @@ async fn an_endpoint_gets_its_pause_after_a_429_and_is_disabled_by_a_410() {
     .await;
     assert_eq!(endpoint().await["disabled"], false);
 }
+
+#[tokio::test]
+async fn slack_gets_joined_messages_with_links_and_its_url_is_not_listed() {
+    let texts = Arc::new(Mutex::new(Vec::<String>::new()));
+    let received = Arc::clone(&texts);
+    let (setting, _slack) = listen(move |mut stream| {
+        let texts = Arc::clone(&received);
+        async move {
+            while let Some((_, body)) = request(&mut stream).await {
+                let body: Value = serde_json::from_slice(&body).unwrap();
+                texts.lock().push(body["text"].as_str().unwrap().to_owned());
+                let ok = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
+                stream.write_all(ok).await.unwrap();
+            }
+        }
+    })
+    .await;
+    let url = format!(
+        "{}/hush",
+        setting.split_once('=').unwrap().1.trim_matches('"')
+    );
+    let cluster = dev()
+        .with_nodes(1)
+        .with_setting("webhooks.allow=[\"127.0.0.1\"]");
+    let cluster = cluster
+        .with_setting("public_url.cluster=https://psp.test")
+        .start()
+        .await;
+    let added = cluster.json(&format!("webhook add {url} --format slack -o json"));
+    assert_eq!(added["format"], "slack");
+    assert!(!cluster.run("webhook ls").contains("hush"));
+    let (clients, key) = (Clients::of(&cluster), cluster.api_key());
+    let test = format!("webhooks/{}/test", added["id"].as_str().unwrap());
+    for _ in 0..10 {
+        succeeded(clients.post(0, &key, &test, json!({})).await);
+    }
+    let line = "Notices arrive here. <https://psp.test/console/webhooks|Open the console>";
+    until("Slack has all ten notices", async || {
+        (texts.lock().concat().matches(line).count() == 10).then_some(())
+    })
+    .await;
+    assert!(texts.lock().len() < 10);
+}

@@ -2412,6 +2412,7 @@ export interface components {
             created: string;
             disabled?: boolean;
             events: string[];
+            format?: string | null;
             id: string;
             paused: boolean;
             secret: string;
@@ -3364,6 +3365,7 @@ export interface components {
             created: string;
             disabled?: boolean;
             events: string[];
+            format?: string | null;
             id: string;
             paused: boolean;
             url: string;
@@ -3376,6 +3378,7 @@ export interface components {
         };
         WebhookInput: {
             events?: string[] | null;
+            format?: string | null;
             url: string;
         };
         WebhookTest: {

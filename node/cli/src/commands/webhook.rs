@@ -23,10 +23,18 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) async fn run(context: &Context, command: WebhookCommand) -> Result<(), Problem> {
     let (servers, output) = (&context.sessions()?, context.output());
     let answer = match command {
-        WebhookCommand::Add { url, events } => {
+        WebhookCommand::Add {
+            url,
+            events,
+            format,
+        } => {
             let key = format!("{:032x}", rand::random::<u128>());
             let call = Call::new(Method::POST, WEBHOOKS)
-                .json(&WebhookInput { url, events })
+                .json(&WebhookInput {
+                    url,
+                    events,
+                    format,
+                })
                 .header("idempotency-key", key);
             json_of(&servers.exchange_twice(&call).await?.body)?
         }

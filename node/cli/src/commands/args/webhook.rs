@@ -22,6 +22,9 @@ pub(crate) enum WebhookCommand {
         /// Types of events, with commas between them. Default: all.
         #[arg(long, value_delimiter = ',', value_name = "TYPES", value_parser = WebhookKind::OFFERED.map(WebhookKind::as_str))]
         events: Option<Vec<String>>,
+        /// Post JSON events, or messages for Slack. Default: `slack` for hooks.slack.com, and otherwise `json`.
+        #[arg(long, value_parser = ["json", "slack"])]
+        format: Option<String>,
     },
     /// List the endpoints, with the counts of their events.
     #[command(alias = "list")]

@@ -292,8 +292,12 @@ fn the_stored_bytes_of_webhooks_stay() {
     let target = Target {
         url: "u".to_owned(),
         secret: "s".to_owned(),
+        format: webhooks::EventFormat::Json,
     };
     same(&codec::encode(&target), "06 010175 020173 00");
+    let format = webhooks::EventFormat::Slack;
+    let slack = Target { format, ..target };
+    same(&codec::encode(&slack), "06 010175 020173 0301 00");
 }
 
 #[test]

@@ -28,6 +28,16 @@ impl fmt::Display for EndpointId {
     }
 }
 
+/// How an endpoint takes its events.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub enum EventFormat {
+    /// One JSON object for each event.
+    #[default]
+    Json,
+    /// Messages for an incoming webhook of Slack.
+    Slack,
+}
+
 /// Where events go, and what signs them. It is stored sealed, and has no `Debug`: a URL can contain a token, too.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Target {
@@ -35,8 +45,10 @@ pub struct Target {
     pub url: String,
     /// `whsec_` and the signing key in base64.
     pub secret: String,
+    /// Since format 16.
+    pub format: EventFormat,
 }
-tagged_fields!(Target { 1: url, 2: secret } optional {});
+tagged_fields!(Target { 1: url, 2: secret } optional { 3: format });
 
 /// A registered endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]

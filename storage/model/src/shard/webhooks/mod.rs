@@ -17,7 +17,7 @@ mod step;
 
 pub use crate::tenant::{WebhookKind, WebhookKinds};
 pub use delivery::{Attempt, AttemptResult, Delivery, DeliveryReport, Hold, Place, RETRY_PERIOD};
-pub use endpoint::{Endpoint, EndpointId, Target};
+pub use endpoint::{Endpoint, EndpointId, EventFormat, Target};
 pub use event::{SessionDetails, Subject, WebhookEvent};
 pub use queue::{MAX_LISTED, MAX_PENDING, Queue};
 pub use step::WebhookStep;

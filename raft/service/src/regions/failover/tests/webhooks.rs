@@ -19,6 +19,7 @@ async fn register(users: &Clients, number: u8) {
     let target = Target {
         url: URL.to_owned(),
         secret: "whsec_hush".to_owned(),
+        format: model::shard::webhooks::EventFormat::Json,
     };
     let endpoint = Endpoint {
         id,
