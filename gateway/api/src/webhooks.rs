@@ -16,7 +16,7 @@ pub struct WebhookInput {
     /// One or more of `login.needs_login`, `login.ends_soon`, `session.deleted`, `usage.mark` and `invoice.closed`. The
     /// default is all five.
     pub events: Option<Vec<String>>,
-    /// `json`, or `slack` for messages that people read. The default is `slack` for `hooks.slack.com`, and otherwise `json`.
+    /// `json`, or `slack` for messages that people read. The default is `slack` for `hooks.slack.com/services`, and otherwise `json`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub format: Option<String>,
 }

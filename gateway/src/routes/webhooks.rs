@@ -87,7 +87,7 @@ pub(super) async fn add(mut call: Call) -> Result<Response, ApiError> {
         format,
     } = parse_json(&received.bytes)?;
     let (host, kinds) = (input::host_of(&url)?, input::kinds_of(events.as_deref())?);
-    let format = input::format_of(format.as_deref(), &host, call.app.tenancy.format())?;
+    let format = input::format_of(format.as_deref(), &url, call.app.tenancy.format())?;
     let idempotency = call.idempotency(&received).await?;
     let (id, now) = (new_id(&call, idempotency.as_ref()), call.app.clock.now());
     let (store, tenant) = (call.app.tenancy.webhooks(), call.caller.tenant);

@@ -13,6 +13,9 @@ use crate::error::{ApiError, Code};
 /// Longest URL, in bytes.
 const MAX_URL_BYTES: usize = 2048;
 
+/// Slack's incoming webhooks. Its workflows have other paths on this host, and take JSON events.
+const SLACK_WEBHOOKS: &str = "https://hooks.slack.com/services/";
+
 fn invalid(text: String) -> ApiError {
     ApiError::new(Code::InvalidRequest, text)
 }
@@ -67,17 +70,15 @@ pub(crate) fn kinds_of(names: Option<&[String]>) -> Result<WebhookKinds, ApiErro
     }
 }
 
-/// The format with this name. Without a name, the one that the host takes. `written` is the cluster's data format.
+/// The format with this name. Without a name, the one that the URL takes. `written` is the cluster's data format.
 pub(crate) fn format_of(
     name: Option<&str>,
-    host: &str,
+    url: &str,
     written: Format,
 ) -> Result<EventFormat, ApiError> {
     let has_notices = written >= Format::NOTICES;
     match name {
-        None if has_notices && host.eq_ignore_ascii_case("hooks.slack.com") => {
-            Ok(EventFormat::Slack)
-        }
+        None if has_notices && url.starts_with(SLACK_WEBHOOKS) => Ok(EventFormat::Slack),
         None | Some("json") => Ok(EventFormat::Json),
         Some("slack") if has_notices => Ok(EventFormat::Slack),
         Some("slack") => Err(Failure::Upgrading.into()),
