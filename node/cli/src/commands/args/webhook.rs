@@ -22,7 +22,7 @@ pub(crate) enum WebhookCommand {
         /// Types of events, with commas between them. Default: all.
         #[arg(long, value_delimiter = ',', value_name = "TYPES", value_parser = WebhookKind::OFFERED.map(WebhookKind::as_str))]
         events: Option<Vec<String>>,
-        /// Post JSON events, or messages for Slack. Default: `slack` for hooks.slack.com, and otherwise `json`.
+        /// Post JSON events, or messages for Slack. Default: `slack` for hooks.slack.com/services, and otherwise `json`.
         #[arg(long, value_parser = ["json", "slack"])]
         format: Option<String>,
     },
