@@ -15,7 +15,7 @@ import { LOCAL_SITES, metric, startService, through } from './service.mjs';
 const STARTS = 3;
 const CDP_CALLS = 1_000;
 const BROWSERS = 5;
-const LOAD = { pairs: 5, seconds: 4, pauseMs: 5 };
+const LOAD = { pairs: 8, seconds: 4, pauseMs: 5 };
 const CHANGES_PER_SECOND = 2;
 /** A worker waits a moment before it prestarts the next browser. */
 const PRESTART_DELAY_MS = 3_000;
@@ -118,7 +118,9 @@ async function measureStore({ tenant }, browserSets) {
   let frames = 0;
   for (const browser of browserSets[1]) await watch(tenant, browser, () => frames++);
   await settle();
-  for (let pair = 0; pair < LOAD.pairs; pair++) {
+  for (let pair = 0; pair <= LOAD.pairs; pair++) {
+    // The first pair warms up. It would raise the percentiles of the side that goes first.
+    if (pair === 1) for (const side of sides) side.Load.length = side.Save.length = frames = 0;
     for (const { browsers, Load, Save } of inTurn(sides, pair)) {
       for (const { page } of browsers) {
         await page.evaluate(change);
