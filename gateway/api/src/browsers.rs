@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use crate::sessions::Outcome;
+
 /// The options of `connect`. Other fields, such as `headless`, are ignored.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct ConnectInput {
@@ -37,6 +39,17 @@ pub struct Connected {
     #[serde(default, skip_serializing_if = "Value::is_null")]
     #[schema(value_type = Object, required)]
     pub session: Value,
+}
+
+/// The result of closing a group of tabs.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct ClosedGroup {
+    /// The group and what was done.
+    #[serde(flatten)]
+    pub outcome: Outcome,
+    /// What went wrong with the login while the group was open, such as changes that were not saved.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The running browsers.

@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { chromium } from 'playwright';
 import puppeteer from 'puppeteer-core';
+import { PSP } from '../js/dist/index.js';
 import { WebSocket } from '../js/node_modules/ws/wrapper.mjs';
 import { ALWAYS, RARE, until } from './program/commands.mjs';
 import { withoutBrowser } from './sharing/visitors.mjs';
@@ -204,6 +205,23 @@ test('an agent can log in again after the site has ended the login', RARE, async
   await hosting.call('POST', `${path}/capture`, {});
   assert.ok(await plain.works(await hosting.psp.load(name)));
   assert.ok(!worker.output().includes(site.url), "the operator's log names none of the tenant's pages");
+});
+
+test('closing warns each agent, also the last, that the browser has lost its login', RARE, async (t) => {
+  const { name, site } = await loggedIn(t, 'localStorage');
+  const [{ PSP_ENDPOINT: endpoint, PSP_API_KEY: apiKey }, warnings] = [hosting.cluster.env, []];
+  const psp = new PSP({ endpoint, apiKey, onWarning: (warning) => warnings.push(warning) });
+  const agents = [await psp.connect(name), await psp.connect(name)];
+  await psp.connect(name, () => undefined);
+  assert.deepEqual(warnings, []);
+  site.revoke();
+  const [page] = (await agents[0].attach(chromium)).pages();
+  await page.goto(site.url);
+  await page.getByText('Sign in').waitFor();
+  for (const agent of agents) {
+    await agent.close();
+    assert.match(warnings.splice(0).join(), new RegExp(`^Session "${name}": .*psp-edge login ${name} `));
+  }
 });
 
 test("capture takes a first login, and ignores another site's sign-in page", RARE, async (t) => {

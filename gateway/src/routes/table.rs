@@ -8,8 +8,9 @@ use api::accounts::{
 };
 use api::activity::Activity;
 use api::browsers::{
-    Browsers, CaptureInput, Captured, CheckResult, CheckSchedule, ConnectInput, Connected,
-    Downloads, LeaseReport, LeaseToken, LiveView, LoginBrowser, LoginBrowserInput, ScheduleInput,
+    Browsers, CaptureInput, Captured, CheckResult, CheckSchedule, ClosedGroup, ConnectInput,
+    Connected, Downloads, LeaseReport, LeaseToken, LiveView, LoginBrowser, LoginBrowserInput,
+    ScheduleInput,
 };
 use api::device::{
     DeviceCodes, DeviceDecision, DeviceInput, DeviceRequest, DeviceToken, DeviceTokenInput,
@@ -223,7 +224,7 @@ pub const ROUTES: &[Route] = rows! {
         listBrowsers "Lists the running hosted browsers.".console(Free).ok(json::<Browsers>);
     DELETE "/api/v2/browsers/{id}" WRITE_SESSION Direct plain!(running::close),
         closeBrowser "Saves, and closes a group of tabs. The browser ends with its last one.".console(Free)
-        .ok(outcome!(Outcome, Closed)).errors(HOSTED);
+        .ok(outcome!(ClosedGroup, Closed)).errors(HOSTED);
     GET "/api/v2/browsers/{id}/cdp" WRITE_SESSION Direct socket!(connect::group_cdp),
         browserCdp "Opens a CDP WebSocket to a group of tabs.".answer(101, nothing, &[]).errors(RELAYED);
     POST "/api/v2/browsers/{id}/capture" WRITE_SESSION Direct plain!(capture::capture),
@@ -272,7 +273,7 @@ pub const ROUTES: &[Route] = rows! {
         connectSessionV1 "Opens a group of tabs, as in version 2."
         .parameters(&[IDEMPOTENCY]).optional_body(json::<ConnectInput>).ok(json::<Connected>).errors(HOSTED);
     DELETE "/api/v1/browsers/{id}" WRITE_SESSION Direct plain!(running::close),
-        closeBrowserV1 "Closes a group of tabs, as in version 2.".ok(outcome!(Outcome, Closed)).errors(HOSTED);
+        closeBrowserV1 "Closes a group of tabs, as in version 2.".ok(outcome!(ClosedGroup, Closed)).errors(HOSTED);
 
     GET "/api/v2/tenant" READ_COSTS Control plain!(tenants::show),
         showTenant "Returns the key's tenant.".console(Free).ok(json::<Tenant>);

@@ -101,7 +101,7 @@ export class PSP {
       throw invalid('`connect` takes no browser: leave it out, and call `hosted.attach(chromium)` in the work.');
     }
     checkOptionsOf('connect', options, rest.slice(1));
-    const hosted = new TabGroup(this.#transport, name, options);
+    const hosted = new TabGroup(this.#transport, name, options, (warnings) => this.#warn(name, warnings));
     await hosted.reconnect();
     return work ? closeAfter(hosted, work) : hosted;
   }

@@ -25,7 +25,7 @@ export interface HostedBrowser {
   reconnect(): Promise<void>;
   /** Saves the login now. */
   capture(): Promise<Captured>;
-  /** Saves the login, and closes your tabs. The browser ends with its last agent. */
+  /** Saves the login, and closes your tabs. The browser ends with its last agent. Unsaved changes cause a warning. */
   close(): Promise<void>;
 }
 

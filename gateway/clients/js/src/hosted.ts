@@ -8,6 +8,9 @@ import type { Request, Transport } from './transport.js';
 
 const json = (body: object) => ({ headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(body) });
 
+/** Completes the commands in a sandbox's advice. A sandbox does not know the name of its login. */
+const withName = (text: string, name: string) => text.replace(/(psp-edge \w+) NAME\b/g, `$1 ${name}`);
+
 /** The body of the response. One without this field is not from PSP Edge. */
 async function ask<Body>(transport: Transport, request: Request, field: keyof Body & string): Promise<Body> {
   const answer = await transport.send(request);
@@ -21,14 +24,16 @@ export class TabGroup implements HostedBrowser {
   id = '';
   liveViewUrl = '';
   readonly #transport: Transport;
+  readonly #warn: (warnings: string[]) => unknown;
   /** Its idempotency key selects the same tabs each time. */
   readonly #connect: Request;
   #cdpUrl = '';
   #attached?: Browser;
   #isClosed = false;
 
-  constructor(transport: Transport, name: string, { url }: ConnectOptions) {
+  constructor(transport: Transport, name: string, { url }: ConnectOptions, warn: (warnings: string[]) => unknown) {
     this.#transport = transport;
+    this.#warn = (warnings) => warn(warnings.map((warning) => withName(warning, name)));
     this.#connect = {
       method: 'POST', name, route: '/connect', idempotencyKey: randomUUID(), waitsForBrowser: true, ...json({ url }),
     };
@@ -65,7 +70,8 @@ export class TabGroup implements HostedBrowser {
   async close(): Promise<void> {
     this.#isClosed = true;
     try {
-      await this.#transport.send(this.#request('DELETE'));
+      const { warnings } = members((await this.#transport.send(this.#request('DELETE'))).text);
+      if (Array.isArray(warnings)) this.#warn(warnings.map(String));
     } catch (error) {
       if (!hasCode(error, 'browser_not_found')) throw error;
     } finally {
@@ -118,6 +124,5 @@ export function setSchedule(transport: Transport, name: string, everySeconds: nu
 export async function runCheck(transport: Transport, name: string): Promise<Checked> {
   const request = { method: 'POST', name, route: '/check', waitsForBrowser: true } as const;
   const checked = await ask<Checked>(transport, request, 'result');
-  // A sandbox does not know the name of its login.
-  return { ...checked, message: checked.message.replace(/(`psp-edge \w+) NAME\b/g, `$1 ${name}`) };
+  return { ...checked, message: withName(checked.message, name) };
 }

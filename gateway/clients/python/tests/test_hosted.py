@@ -6,7 +6,7 @@ import pytest
 from conftest import KEY, MakeClient, MakeNode, Reply
 from playwright.async_api import async_playwright
 
-from psp_edge import PSP, AsyncPSP, Captured, CheckSchedule, PSPError
+from psp_edge import PSP, AsyncPSP, Captured, CheckSchedule, PSPError, PSPWarning
 
 
 def connected(url: str = "", delay: float = 0) -> Reply:
@@ -46,6 +46,13 @@ def test_a_slow_start_is_neither_timed_out_nor_raced(node: MakeNode) -> None:
     assert not other.requests
     with pytest.raises(PSPError, match="is closed"):
         hosted.reconnect()
+
+
+def test_closing_warns_of_unsaved_changes(node: MakeNode) -> None:
+    only = node(connected(), Reply(200, {"status": "closed", "warnings": ["Not saved."]}))
+    psp = PSP(only.url, api_key=KEY, discovery=False)
+    with pytest.warns(PSPWarning, match='Session "shop": Not saved'), psp.connect("shop"):
+        pass
 
 
 @pytest.mark.parametrize(("status", "code"), [(503, "no_worker"), (502, "browser_failed"), (429, "browser_limit")])

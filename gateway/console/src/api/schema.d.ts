@@ -2440,6 +2440,7 @@ export interface components {
         Closed: {
             id: string;
             status: "closed";
+            warnings?: string[];
         };
         ClusterCredentials: {
             missing: number[];

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::browsers::{Browser, Browsers, Downloads};
+use api::browsers::{Browser, Browsers, ClosedGroup, Downloads};
 use api::sessions::{Outcome, Status};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
@@ -33,6 +33,12 @@ const MAX_GROUPS: usize = 32;
 #[derive(Deserialize)]
 struct Groups {
     groups: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct Warnings {
+    #[serde(default)]
+    warnings: Vec<String>,
 }
 
 async fn rows(call: &Call, lease: Lease, end: Instant) -> Result<Vec<Browser>, ApiError> {
@@ -96,14 +102,15 @@ pub(crate) async fn list(call: Call) -> Result<Response, ApiError> {
 pub(crate) async fn close(call: Call) -> Result<Response, ApiError> {
     let closed = waiting(&call, async {
         let group = Group::in_path(&call).await?;
-        group
+        let Warnings { warnings } = group
             .remote
-            .ask::<Value>(Method::DELETE, &group.path(""), &Value::Null)
+            .ask(Method::DELETE, &group.path(""), &Value::Null)
             .await?;
-        Ok(Outcome {
+        let outcome = Outcome {
             id: group.id(),
             ..outcome(group.remote.lease.session, Status::Closed)
-        })
+        };
+        Ok(ClosedGroup { outcome, warnings })
     })
     .await?;
     Answer::ok(&closed).send(&call).await

@@ -74,8 +74,8 @@ export class KeptLogin {
   }
 
   /** For a hosted browser, which saves all sites: its clients may log in to new ones. */
-  static async hosted(api: SessionApi): Promise<KeptLogin> {
-    return new KeptLogin(connect(), api, { isHosted: true }, await api.load());
+  static async hosted(psp: PSP, api: SessionApi): Promise<KeptLogin> {
+    return new KeptLogin(psp, api, { isHosted: true }, await api.load());
   }
 
   get identity() {

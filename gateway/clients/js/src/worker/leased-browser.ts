@@ -12,7 +12,7 @@ import { Egress } from './egress.js';
 import { ask, passOn } from './forward.js';
 import { type Call, HttpError, readJson } from './http.js';
 import { type Grant, Lease } from './lease.js';
-import { ALL_TABS, LAST_GROUP_STATUS, MAX_GROUPS, type Purpose } from './messages.js';
+import { ALL_TABS, LAST_GROUP_STATUS, MAX_GROUPS, MAX_WARNINGS, type Purpose } from './messages.js';
 import type { Counters, EndReason } from './metrics.js';
 import type { Resolve } from './names.js';
 import type { Sandbox, Unchecked } from './sandbox.js';
@@ -48,6 +48,8 @@ export class LeasedBrowser {
   readonly #ready = new AbortController();
   readonly #timers: NodeJS.Timeout[] = [];
   readonly #logged = new Set<string>();
+  /** For the agent that closes the last group. */
+  #warnings: string[] = [];
 
   constructor(
     private readonly order: Grant & { id: string; purpose: Purpose },
@@ -120,16 +122,18 @@ export class LeasedBrowser {
     await this.ended;
     const { failure } = this.sandbox;
     if (failure) throw new HttpError(502, `The browser has ended, but its last changes may be lost. ${failure}`);
-    return {};
+    return { warnings: this.#warnings };
   }
 
-  #take({ type, groups, identity }: Unchecked): void {
+  #take({ type, groups, identity, text }: Unchecked): void {
     if (type === 'groups' && Array.isArray(groups)) {
       this.groups = groups.slice(0, MAX_GROUPS)
         .filter((id): id is string => typeof id === 'string' && /^[0-9a-f]{16}$/.test(id));
     } else if (type === 'ready' && !this.#isReady && !this.ending) {
       this.identity = identityOf({ browserContext: identity as Identity }) ?? {};
       this.#begin();
+    } else if (type === 'warning' && typeof text === 'string') {
+      this.#warnings = [...this.#warnings, text].slice(-MAX_WARNINGS);
     } else if (type === 'idle') this.end('idle', 'The browser had no client.');
     else if (type === 'unsaved') this.#logOnce('a save has failed. The next one includes its changes.');
     else if (type === 'done') this.end('done', 'The login is over.');

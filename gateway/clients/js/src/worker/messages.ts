@@ -11,6 +11,8 @@ export const LOGIN_NAME = 'NAME';
 /** The group that stands for the whole browser. */
 export const ALL_TABS = '0000000000000000';
 export const MAX_GROUPS = 32;
+/** In the response to the deletion of a group. */
+export const MAX_WARNINGS = 20;
 /** The status with which a sandbox responds to the deletion of its last group. */
 export const LAST_GROUP_STATUS = 410;
 
@@ -40,4 +42,4 @@ export type Notice =
   | { type: 'booted' | 'tested' | 'unsaved' | 'idle' | 'done' }
   | { type: 'ready'; identity?: Identity }
   | { type: 'groups'; groups: string[] }
-  | { type: 'failed'; text: string };
+  | { type: 'failed' | 'warning'; text: string };

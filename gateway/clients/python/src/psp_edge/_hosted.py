@@ -53,7 +53,7 @@ class TabGroup:
     def __init__(self, sharing: Sharing, name: str, url: str | None) -> None:
         check_name(name)
         self.id = self.cdp_url = self.live_view_url = ""
-        self._sharing = sharing
+        self._sharing, self._name = sharing, name
         # The idempotency key selects the same tabs each time.
         request = Request("POST", name, route="/connect", idempotency_key=str(uuid.uuid4()), waits_for_browser=True)
         self._connect = with_json(request, {} if url is None else {"url": url})
@@ -98,10 +98,12 @@ class TabGroup:
         """The cluster also ends Playwright's connection."""
         self._is_closed, self._attached = True, None
         try:
-            await ask(self._sharing, self._request("DELETE"))
+            answer = await self._sharing.runtime.send(self._sharing.cluster, self._request("DELETE"))
         except PSPError as error:
             if error.code != "browser_not_found":
                 raise
+        else:
+            self._sharing.warn(self._name, [str(warning) for warning in answer.members().get("warnings") or []])
 
     def _request(self, method: str, below: str = "") -> Request:
         return Request(method, "", api=f"/browsers/{self.id}{below}", waits_for_browser=True)

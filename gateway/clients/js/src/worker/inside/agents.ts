@@ -2,6 +2,7 @@
 
 import { KeptLogin } from '../../cli/kept-login.js';
 import { aborted, unlessCancelled } from '../../cli/signals.js';
+import { PSP } from '../../client.js';
 import { Queue } from '../../sharing/queue.js';
 import { type Call, HttpError } from '../http.js';
 import { watchDialogs } from '../view/index.js';
@@ -9,6 +10,10 @@ import { Groups } from './groups.js';
 import type { Launcher } from './launcher.js';
 import { leasedSession, notify } from './outside.js';
 import type { Service } from './service.js';
+import { Warnings } from './warnings.js';
+
+/** Even if it needs escapes, the notice fits on a line. */
+const MAX_WARNING_CHARACTERS = 600;
 
 /** Callers that come during one run of a task share the next. */
 function coalesced<T>(task: () => Promise<T>): () => Promise<T> {
@@ -32,7 +37,9 @@ export class Agents implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const login = await unlessCancelled(KeptLogin.hosted(leasedSession()), signal);
+    const warnings = new Warnings();
+    const psp = new PSP({ onWarning: (warning) => warnings.add(warning) });
+    const login = await unlessCancelled(KeptLogin.hosted(psp, leasedSession()), signal);
     const launched = await unlessCancelled(this.launcher.forAgents(login.identity ?? {}), signal);
     watchDialogs(launched.context);
     // Session cookies may go with this tab, and that must not be saved as a logout.
@@ -40,11 +47,14 @@ export class Agents implements Service {
       if (targetId === launched.anchorTab) void launched.browser.close();
     });
     await login.run(launched, signal, async (keeper) => {
-      this.#groups = new Groups(launched, { ...keeper, save: coalesced(keeper.save) }, this.onExpiry);
+      this.#groups = new Groups(launched, { ...keeper, save: coalesced(keeper.save) }, warnings, this.onExpiry);
       await this.#groups.browser.downloads.enable();
       notify({ type: 'ready', identity: login.identity });
       await aborted(signal);
     });
+    for (const text of warnings.since(this.#groups?.openedAt ?? 0)) {
+      notify({ type: 'warning', text: text.slice(0, MAX_WARNING_CHARACTERS) });
+    }
   }
 
   isAwaited(isDraining: boolean): boolean {

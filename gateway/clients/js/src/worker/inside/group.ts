@@ -43,6 +43,7 @@ async function targetOf(page: Page): Promise<string> {
 /** The tabs outlive each connection. */
 export class Group implements Owner {
   readonly tabs: TabGroup;
+  readonly openedAt = performance.now();
   /** Each connection, with the CDP session in which it has asked for download events, if it has. */
   readonly #clients = new Map<WebSocket, { sessionId?: string } | undefined>();
   readonly #queue = new Queue();
@@ -91,12 +92,12 @@ export class Group implements Owner {
     for (const [client, wish] of this.#clients) if (wish) client.send(JSON.stringify({ ...event, ...wish }), ignore);
   }
 
-  /** Disconnects the clients, saves, and closes the tabs. */
-  async close(): Promise<void> {
+  /** Disconnects the clients, saves, and closes the tabs. Returns the sites that the save left out. */
+  async close(): Promise<string[]> {
     await this.#queue.run(() => (this.#isClosed = true));
     await dismiss('The browser was closed.', [...this.#clients.keys()]);
     const { keeper, tabGroups } = this.browser;
-    await keeper.save().finally(() => keeper.closeTabs([...this.tabs], () => tabGroups.close(this.tabs)));
+    return keeper.save().finally(() => keeper.closeTabs([...this.tabs], () => tabGroups.close(this.tabs)));
   }
 
   async #track(client: WebSocket): Promise<void> {

@@ -6,7 +6,7 @@ import { parseUrl, siteAt } from '../../cli/sites.js';
 import { TabGroups } from '../../cli/tab-groups.js';
 import { members } from '../../errors.js';
 import { type Call, HttpError, readJson } from '../http.js';
-import { ALL_TABS, LAST_GROUP_STATUS, MAX_GROUPS } from '../messages.js';
+import { ALL_TABS, LAST_GROUP_STATUS, MAX_GROUPS, MAX_WARNINGS } from '../messages.js';
 import { serveView } from '../view/index.js';
 import { capture, parseOrigins } from './capture.js';
 import { IdleTimer, accept } from './clients.js';
@@ -14,10 +14,13 @@ import { Downloads } from './downloads.js';
 import { type Browser, Group, warnOfUnsaved } from './group.js';
 import type { Launched } from './launcher.js';
 import { leasedSession, notify } from './outside.js';
+import type { Warnings } from './warnings.js';
 
 const EMPTY_PAGE = 'about:blank';
 const GROUP_IDLE_MS = 300_000;
 const PAGE_TIMEOUT_MS = { usual: 30_000, most: 90_000 };
+
+const notSaved = (sites: string) => `The browser seems logged out of ${sites}, so its changes there were not saved.`;
 
 interface Entry {
   group: Group;
@@ -30,7 +33,12 @@ export class Groups {
   readonly #entries = new Map<string, Entry>();
   #isEnding = false;
 
-  constructor(launched: Launched, keeper: Keeper, private readonly onExpiry: () => void) {
+  constructor(
+    launched: Launched,
+    keeper: Keeper,
+    private readonly warnings: Warnings,
+    private readonly onExpiry: () => void,
+  ) {
     const { address, session } = launched;
     // The engine's tabs begin empty. A tab that a Ctrl-click has opened has no opener, but begins with its URL.
     const empty = new Set([launched.anchorTab]);
@@ -49,6 +57,11 @@ export class Groups {
     return this.#entries.size;
   }
 
+  /** When the oldest of the present groups was opened. */
+  get openedAt(): number | undefined {
+    return this.#all[0]?.openedAt;
+  }
+
   /** Serves a request. For a WebSocket, it returns when that has closed. */
   async handle(call: Call): Promise<object | void> {
     const { method, url = '' } = call.request;
@@ -65,8 +78,8 @@ export class Groups {
     if (method !== 'DELETE') return entry.idle.during(this.#serve(route, call, entry.group));
     this.#isEnding = this.count === 1;
     if (this.#isEnding) throw new HttpError(LAST_GROUP_STATUS, 'The last group ends the browser.');
-    await this.#close(id);
-    return {};
+    const unsaved = await this.#close(id);
+    return { warnings: [...this.warnings.since(entry.group.openedAt), ...unsaved.map(notSaved)].slice(-MAX_WARNINGS) };
   }
 
   get #all(): Group[] {
@@ -91,8 +104,8 @@ export class Groups {
     const isWanted = (site: string) => origins.length === 0 || origins.some(({ href }) => siteAt(href) === site);
     const unsaved = (await keeper.save()).filter(isWanted);
     if (unsaved.length > 0) {
-      throw new HttpError(400, `The browser seems logged out of ${unsaved.join(', ')}, so its changes there were not ` +
-        'saved. Log in there and capture again, or name only other sites in `origins`.');
+      throw new HttpError(400, `${notSaved(unsaved.join(', '))} ` +
+        'Log in there and capture again, or name only other sites in `origins`.');
     }
     return capture(leasedSession(), origins);
   }
@@ -125,11 +138,11 @@ export class Groups {
     return entry;
   }
 
-  async #close(id: string): Promise<void> {
+  async #close(id: string): Promise<string[]> {
     const entry = this.#entries.get(id);
     this.#entries.delete(id);
     notify({ type: 'groups', groups: [...this.#entries.keys()] });
     entry?.idle.restart(Infinity);
-    await entry?.group.close();
+    return entry?.group.close() ?? [];
   }
 }
