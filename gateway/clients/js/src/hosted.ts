@@ -8,8 +8,8 @@ import type { Request, Transport } from './transport.js';
 
 const json = (body: object) => ({ headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(body) });
 
-/** Completes the commands in a sandbox's advice. A sandbox does not know the name of its login. */
-const withName = (text: string, name: string) => text.replace(/(psp-edge \w+) NAME\b/g, `$1 ${name}`);
+/** Completes a sandbox's message. A sandbox does not know the name of its login. */
+const withName = (text: string, name: string) => text.replace(/(?<=psp-edge \w+ |Session ")NAME\b/g, name);
 
 /** The body of the response. One without this field is not from PSP Edge. */
 async function ask<Body>(transport: Transport, request: Request, field: keyof Body & string): Promise<Body> {

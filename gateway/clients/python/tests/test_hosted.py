@@ -49,9 +49,9 @@ def test_a_slow_start_is_neither_timed_out_nor_raced(node: MakeNode) -> None:
 
 
 def test_closing_warns_of_unsaved_changes(node: MakeNode) -> None:
-    only = node(connected(), Reply(200, {"status": "closed", "warnings": ["Not saved."]}))
+    only = node(connected(), Reply(200, {"status": "closed", "warnings": ["Run `psp-edge login NAME`."]}))
     psp = PSP(only.url, api_key=KEY, discovery=False)
-    with pytest.warns(PSPWarning, match='Session "shop": Not saved'), psp.connect("shop"):
+    with pytest.warns(PSPWarning, match='Session "shop": Run `psp-edge login shop`'), psp.connect("shop"):
         pass
 
 

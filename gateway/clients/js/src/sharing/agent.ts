@@ -55,6 +55,7 @@ export class Agent {
 
   constructor(readonly adapter: Adapter, { api, lock, settings }: Pick<Parts, 'api' | 'lock' | 'settings'>) {
     adapter.engine = this.#engine;
+    if (settings.isHosted) api.repeatsWarnings = true;
     const driver = new Driver(adapter, settings);
     const updates = new Updates(api);
     const reports = new Reports(api, updates.copy, lock.holder);

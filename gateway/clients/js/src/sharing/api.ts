@@ -168,15 +168,17 @@ export class SessionApi {
   id?: string;
   /** Aborts when the caller has given up. */
   signal?: AbortSignal;
+  /** A hosted browser outlives its agents, and each of them needs the warnings of its own time. */
+  repeatsWarnings = false;
   readonly #warned = new Set<string>();
   #hasAnswered = false;
 
   constructor(readonly connection: Connection, readonly name: string) {}
 
-  /** Passes a warning on, once. */
+  /** Passes a warning on, by default once. */
   warn(warning: string): void {
     if (!this.#warned.has(warning)) this.connection.warn(this.name, [warning]);
-    this.#warned.add(warning);
+    if (!this.repeatsWarnings) this.#warned.add(warning);
   }
 
   /** Also shows that the server can save by site: it throws `sharing_unsupported` otherwise. */

@@ -5,7 +5,7 @@ from typing import Literal
 
 from ._base import check_name
 from ._errors import PSPError
-from ._hosted import ask, with_json
+from ._hosted import ask, with_json, with_name
 from ._retries import Request
 from ._sharing.client import Sharing
 
@@ -55,4 +55,5 @@ async def set_schedule(sharing: Sharing, name: str, every_seconds: int | None) -
 
 
 async def run(sharing: Sharing, name: str) -> Checked:
-    return Checked(*await ask(sharing, _request("POST", name), "result", "message"))
+    result, message = await ask(sharing, _request("POST", name), "result", "message")
+    return Checked(result, with_name(message, name))

@@ -38,6 +38,11 @@ def with_json(request: Request, body: object) -> Request:
     return replace(request, headers={"Content-Type": "application/json"}, body=encode(body))
 
 
+def with_name(text: str, name: str) -> str:
+    """Completes a sandbox's message. A sandbox does not know the name of its login."""
+    return re.sub(r'(psp-edge \w+ |Session ")NAME\b', lambda found: found[1] + name, text)
+
+
 async def ask(sharing: Sharing, request: Request, *fields: str) -> list[Any]:
     """These fields of the response."""
     answer = await sharing.runtime.send(sharing.cluster, request)
@@ -103,7 +108,8 @@ class TabGroup:
             if error.code != "browser_not_found":
                 raise
         else:
-            self._sharing.warn(self._name, [str(warning) for warning in answer.members().get("warnings") or []])
+            warnings = answer.members().get("warnings") or []
+            self._sharing.warn(self._name, [with_name(str(warning), self._name) for warning in warnings])
 
     def _request(self, method: str, below: str = "") -> Request:
         return Request(method, "", api=f"/browsers/{self.id}{below}", waits_for_browser=True)
