@@ -106,7 +106,14 @@ test('the autoscaler gives its reason, and a new node gets replicas', RARE, asyn
   await page.getByRole('meter', { name: 'Disk of node 3' }).waitFor();
   assert.deepEqual(await barriers(page, 'scaling'), []);
   await follow(page, 'Shards');
-  await Promise.all([site.dev('node', 'add'), sees(page.getByRole('table', { name: 'Moves' }), 'Node 4')]);
+  // Empty shards can move between two polls of the page, so it gets a status that was taken during a move.
+  let json;
+  const isArriving = (group) => group.target_replicas.includes(4) && !group.replicas.includes(4);
+  const isMoving = async () => (json = await site.operator('GET', '/cluster')).placement.some(isArriving);
+  await Promise.all([site.dev('node', 'add'), until('a replica moves', isMoving)]);
+  await page.route('**/admin/v1/cluster', (route) => route.fulfill({ json }));
+  await sees(page.getByRole('table', { name: 'Moves' }), 'Node 4');
+  await page.unroute('**/admin/v1/cluster');
   await until('the moves end', () => page.getByText('Every replica is where it should be').isVisible());
   await sees(page.locator('td[data-label="Node 4"]'), /follower|leader/);
 });
