@@ -8,7 +8,7 @@ import type { Request, Transport } from './transport.js';
 
 const json = (body: object) => ({ headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(body) });
 
-/** Completes a sandbox's message. A sandbox does not know the name of its login. */
+/** Fills in the placeholder `NAME`. A sandbox does not know the name of its login. */
 const withName = (text: string, name: string) => text.replace(/(?<=psp-edge \w+ |Session ")NAME\b/g, name);
 
 /** The body of the response. One without this field is not from PSP Edge. */

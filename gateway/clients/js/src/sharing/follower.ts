@@ -16,7 +16,7 @@ import { type Purpose, leadsToSignIn, leavesOrigin, purposeOf } from './protocol
 import type { Refresh } from './protocol/tokens.js';
 import { type Seen, isOutage } from './protocol/witness.js';
 import type { Queue } from './queue.js';
-import { ADVICE, REASONS, notSent, redacted } from './reasons.js';
+import { ADVICE, REASONS, notSent } from './reasons.js';
 import type { Repairs } from './repairs.js';
 import { Rotations, type Served, endsTurns } from './rotations.js';
 import { hostOf, partOf } from './states.js';
@@ -302,7 +302,7 @@ export class Follower {
         if (counts) this.#witness(refresh, reply.status, served?.answer);
         if (counts && this.#endsLogin(refresh, reply.status)) refusal = reply.status;
         else if (sent && reply && sent.token !== token?.value && leavesOrigin(request, reply)) {
-          api.warn(`A refresh at ${redacted(request.url)} was redirected to another origin, so it was ended.`);
+          api.warn(`A refresh at ${masked(request.url)} was redirected to another origin, so it was ended.`);
           await reply.abort();
         } else void this.#deliver(exchange, reply);
       });

@@ -1,5 +1,6 @@
 // Says why an agent is not logged in, and what the user can do.
 
+import { masked } from '../debug.js';
 import { NotLoggedInError } from '../errors.js';
 import { PROGRAM } from '../program.js';
 import { loginCommand } from './explain.js';
@@ -46,7 +47,7 @@ export function redacted(url: string): string {
 
 /** The warning for a request that a restore has ended. */
 export function notSent({ method, url }: { method: string; url: string }): string {
-  return `The request ${method} ${redacted(url)} was not sent: another agent has replaced the login, so its tab was ` +
+  return `The request ${method} ${masked(url)} was not sent: another agent has replaced the login, so its tab was ` +
     'loaded again with the new one. Repeat that step.';
 }
 

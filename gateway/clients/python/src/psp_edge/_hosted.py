@@ -39,7 +39,7 @@ def with_json(request: Request, body: object) -> Request:
 
 
 def with_name(text: str, name: str) -> str:
-    """Completes a sandbox's message. A sandbox does not know the name of its login."""
+    """Fills in the placeholder `NAME`. A sandbox does not know the name of its login."""
     return re.sub(r'(psp-edge \w+ |Session ")NAME\b', lambda found: found[1] + name, text)
 
 

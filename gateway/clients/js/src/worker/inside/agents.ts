@@ -12,7 +12,7 @@ import { leasedSession, notify } from './outside.js';
 import type { Service } from './service.js';
 import { Warnings } from './warnings.js';
 
-/** Even if it needs escapes, the notice fits on a line. */
+/** Keeps a notice within the worker's line limit, even if JSON escapes every character. */
 const MAX_WARNING_CHARACTERS = 600;
 
 /** Callers that come during one run of a task share the next. */
