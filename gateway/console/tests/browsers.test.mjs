@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { chromium } from 'playwright-core';
 import { PSP } from '../../clients/js/dist/index.js';
 import { CODE, PASSWORD, rowAt, startTwoFactorSite, USER } from '../../clients/tests/support/two-factor-site.mjs';
 import { startWorker } from '../../clients/tests/support/worker.mjs';
@@ -247,6 +248,44 @@ test("a member uses an agent's tab, and closes its browser", async (t) => {
   await inspect(page, 'invoice', 'Browser minutes');
   await follow(page, 'Audit log');
   await inspect(page, 'audit', 'opened the live view of a browser with the login shop');
+});
+
+test('closing a browser that has lost its login shows a warning', RARE, async (t) => {
+  const key = site.keys.payg;
+  const api = site.api(key);
+  shop.sessions.add('soon-ended');
+  await saveLogin(api, 'soon-ended');
+  const psp = new PSP({ endpoint: site.url, apiKey: key });
+  const [tab] = (await (await psp.connect('shop')).attach(chromium)).pages();
+  await tab.goto(`${shop.url}/account`);
+  shop.sessions.clear();
+  await tab.reload();
+  await shop.seen('/login');
+  const page = await open(t, { key });
+  await follow(page, 'Browsers');
+  await button(page, 'Close').click();
+  await submit(page, 'Close browser');
+  await inspect(page, 'warnings', /reported problems.*psp-edge login shop /);
+  await follow(page.getByRole('status'), 'shop');
+  await sees(page, 'Log in again');
+});
+
+test("a failed last save is still shown when the browser's view is gone", async (t) => {
+  const key = site.keys.payg;
+  await saveLogin(site.api(key), 'any');
+  const { browserId } = await site.api(key)('POST', '/sessions/@shop/connect', {});
+  const page = await open(t, { key });
+  const json = { code: 'browser_failed', error: 'The browser has ended, but its last changes may be lost.' };
+  await page.route(`**/api/v2/browsers/${browserId}`, async (route) => {
+    await route.fetch();
+    await page.locator('.viewer').waitFor({ state: 'detached' });
+    await route.fulfill({ status: 502, json });
+  });
+  await visit(page, `/console/browsers/${browserId}`);
+  await button(page, 'Close').click();
+  await submit(page, 'Close browser');
+  await sees(page, 'No browser is running');
+  await sees(page, json.error);
 });
 
 test('a member schedules checks, runs one, and gives up a new login', RARE, async (t) => {

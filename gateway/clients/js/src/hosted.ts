@@ -5,11 +5,9 @@ import type { Browser, BrowserType } from 'playwright-core';
 import { PSPError, hasCode, invalid, members, unexpected } from './errors.js';
 import type { Captured, CheckSchedule, Checked, Chromium, ConnectOptions, HostedBrowser } from './hosted-types.js';
 import type { Request, Transport } from './transport.js';
+import { withName } from './worker/placeholder.js';
 
 const json = (body: object) => ({ headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(body) });
-
-/** Fills in the placeholder `NAME`. A sandbox does not know the name of its login. */
-const withName = (text: string, name: string) => text.replace(/(?<=psp-edge \w+ |Session ")NAME\b/g, name);
 
 /** The body of the response. One without this field is not from PSP Edge. */
 async function ask<Body>(transport: Transport, request: Request, field: keyof Body & string): Promise<Body> {

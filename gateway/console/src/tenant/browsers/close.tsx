@@ -1,10 +1,42 @@
+import { useNavigate } from '@tanstack/react-router';
 import { useState } from 'react';
-import { api } from '../../api/client';
+import { api, data } from '../../api/client';
+import { hasCode } from '../../api/error';
 import { ActionDialog, Button } from '../../ui';
 
+declare module '@tanstack/react-router' {
+  interface HistoryState {
+    /** The browser that was just closed. Its row or view is gone by then, so the list shows its warnings. */
+    closed?: { sessionId: string; warnings: string[] };
+  }
+}
+
+/** Returns the warnings. A failed last save is one, because the browser and this dialog are gone after it. */
+async function close(id: string): Promise<string[]> {
+  try {
+    return (await data(api.DELETE('/api/v2/browsers/{id}', { params: { path: { id } } }))).warnings ?? [];
+  } catch (error) {
+    if (hasCode(error, 'browser_failed')) return [(error as Error).message];
+    throw error;
+  }
+}
+
+interface CloseProps {
+  id: string;
+  sessionId: string;
+  purpose: string;
+  /** The page to go to if there is no warning. The default is to stay. */
+  next?: string;
+}
+
 /** Asks, and then closes a browser or one of its tab groups. */
-export function CloseButton({ id, purpose, onDone }: { id: string; purpose: string; onDone?: () => void }) {
+export function CloseButton({ id, sessionId, purpose, next }: CloseProps) {
   const [isAsking, setAsking] = useState(false);
+  const navigate = useNavigate();
+  function leave(warnings: string[]) {
+    if (warnings.length) void navigate({ to: '/browsers', replace: !next, state: { closed: { sessionId, warnings } } });
+    else if (next) void navigate({ to: next });
+  }
   return (
     <>
       <Button variant="quiet" onClick={() => setAsking(true)}>
@@ -16,8 +48,8 @@ export function CloseButton({ id, purpose, onDone }: { id: string; purpose: stri
           submit="Close browser"
           danger
           onClose={() => setAsking(false)}
-          onDone={onDone}
-          action={() => api.DELETE('/api/v2/browsers/{id}', { params: { path: { id } } })}
+          onDone={leave}
+          action={() => close(id)}
         >
           <p>
             {purpose === 'login'

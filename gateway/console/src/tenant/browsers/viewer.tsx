@@ -1,4 +1,4 @@
-import { Link, useNavigate } from '@tanstack/react-router';
+import { Link } from '@tanstack/react-router';
 import { useRef, useState } from 'react';
 import { ActionDialog, Button, firstFew } from '../../ui';
 import { useCaller } from '../caller';
@@ -58,14 +58,12 @@ function coverOf({ isLive, state }: ViewStatus, { send }: Connection) {
 /** A hosted browser with its controls. On a phone it fills the screen. */
 export function Viewer({ id, connection, status }: { id: string; connection: Connection; status: ViewStatus }) {
   const { tenant } = useCaller();
-  const navigate = useNavigate();
   const keyboard = useRef<KeyboardHandle>(null);
   const { send } = connection;
   const { isLive = false, browser, state } = status;
   const login = state?.login;
   const tab = state?.tabs.find(({ id }) => id === state.current);
   const cover = coverOf(status, connection);
-  const leave = () => void navigate({ to: login ? `/logins/${browser?.sessionId}` : '/browsers' });
   return (
     <div className="viewer" ref={followVisibleArea}>
       <div className="view-bar">
@@ -76,7 +74,14 @@ export function Viewer({ id, connection, status }: { id: string; connection: Con
           / {browser && <LoginLink id={browser.sessionId} />}
           {login && <small>{login.minutesLeft} min left</small>}
         </div>
-        {browser && <CloseButton id={id} purpose={browser.purpose} onDone={leave} />}
+        {browser && (
+          <CloseButton
+            id={id}
+            sessionId={browser.sessionId}
+            purpose={browser.purpose}
+            next={login ? `/logins/${browser.sessionId}` : '/browsers'}
+          />
+        )}
         {login && <SaveButton disabled={!isLive} onSave={() => send({ type: 'finish' })} />}
       </div>
       <p className="view-warning warn">
