@@ -111,7 +111,8 @@ async function watch(tenant, { browserId }, onFrame) {
 
 async function measureStore({ tenant }, browserSets) {
   const sides = browserSets.map((browsers) => ({ browsers, Load: [], Save: [] }));
-  const id = await tenant.save('busy');
+  // One login takes at most 1,024 changes in 10 s, which a fast machine exceeds.
+  const ids = await Promise.all(['a', 'b', 'c'].map((name) => tenant.save(name)));
   const change = `window.timer = setInterval(() => {
     document.body.innerText = Array.from({ length: 100 }, Math.random).join(' ');
   }, ${1000 / CHANGES_PER_SECOND})`;
@@ -128,6 +129,7 @@ async function measureStore({ tenant }, browserSets) {
         await sleep(1000 / CHANGES_PER_SECOND / BROWSERS);
       }
       for (const end = performance.now() + LOAD.seconds * 1000; performance.now() < end; await sleep(LOAD.pauseMs)) {
+        const id = ids[Save.length % ids.length];
         const cookies = [{ name: 'sid', value: String(Math.random()), domain: 'shop.example', path: '/' }];
         await timed(Save, () => tenant.ok(`PUT sessions/${id}`, { cookies }));
         await timed(Load, () => tenant.ok(`GET sessions/${id}`));
