@@ -101,6 +101,7 @@ found! {
     a_corrected_clock_and_a_wrong_one_form_a_majority: 2799 3578 3616;
     a_node_refused_by_a_dialing_peer_does_not_learn_it: 4800 1638 1727;
     a_purge_waits_for_a_batch_that_waits_for_its_room: 4731;
+    a_full_log_ignores_a_purge_beyond_its_written_entries: 163;
     a_leader_trusts_its_lease_while_it_offers_its_leadership: 6669;
     the_watermark_is_not_written_while_a_disk_is_full: 3685;
     a_leader_answers_without_entries_that_a_follower_has_shown: 231 1668 2388;

@@ -92,17 +92,7 @@ impl Writer {
 
     /// Builds a batch from pending purges only, if they would free a segment. They overtake the other operations.
     pub(super) fn build_purges(&mut self) -> Option<PendingBatch> {
-        let mut purges = BTreeMap::new();
-        for op in &self.pending {
-            if let Action::Purge(upto) = op.action
-                && self
-                    .metadata
-                    .get(&op.group.id)
-                    .is_some_and(|marks| upto.index < marks.span.next)
-            {
-                purges.insert(op.group.id, upto);
-            }
-        }
+        let purges = self.early_purges();
         let upto = purges
             .iter()
             .map(|(group, upto)| (*group, upto.index))
@@ -121,6 +111,30 @@ impl Writer {
         }
         self.close_batch(&mut flight);
         Some(flight)
+    }
+
+    /// How far each group's pending purges can be written ahead of their turn. That is limited to the entries that are
+    /// written, and that no earlier operation replaces: the operations that were overtaken must still fit the log.
+    fn early_purges(&self) -> BTreeMap<u32, LogId> {
+        let (mut purges, mut replaced_from) = (BTreeMap::new(), BTreeMap::new());
+        for op in &self.pending {
+            let Some(marks) = self.metadata.get(&op.group.id) else {
+                continue;
+            };
+            let end = replaced_from.entry(op.group.id).or_insert(marks.span.next);
+            match op.action {
+                Action::Truncate { next } => *end = next.min(*end),
+                Action::Remove => *end = 0,
+                Action::Purge(upto) => {
+                    let last = end.checked_sub(1).map(|last| last.min(upto.index));
+                    if let Some(id) = last.and_then(|last| marks.span.id(last)) {
+                        purges.insert(op.group.id, id);
+                    }
+                }
+                Action::Append { .. } | Action::Vote(_) => {}
+            }
+        }
+        purges
     }
 
     /// Whether a committed log id is waiting that can be written.

@@ -147,6 +147,54 @@ fn a_log_at_its_limit_of_segments_waits_for_a_purge() {
     assert!(read_all(&engine.group(2)).ends_with(&entries(1, next - 2..next, 3000)));
 }
 
+/// Fills the log to its limit with another group, which then purges all that is written of it.
+fn fill(engine: &LogEngine, writer: &mut ManualWriter) {
+    let log = engine.group(2);
+    let mut next = 0;
+    while writer.run_until_idle() != StepResult::Full {
+        log.append(entries(1, next..next + 1, 3000), ignore());
+        next += 1;
+        assert!(next < 100);
+    }
+    log.purge(id(1, next - 2));
+    assert_eq!(writer.run_until_idle(), StepResult::Full);
+}
+
+/// A leader applies entries that its followers have committed, although its own log has no space for them.
+#[test]
+fn a_purge_beyond_the_written_entries_frees_a_full_log() {
+    let config = small_with(|config| config.max_segments = 4);
+    let (disk, engine, mut writer) = open_new(1, config);
+    let (log, calls) = (engine.group(1), Calls::default());
+    log.append(entries(1, 1..3, 100), ignore());
+    fill(&engine, &mut writer);
+    log.append(entries(1, 3..6, 100), calls.note(1));
+    log.purge(id(1, 4));
+    assert!(matches!(writer.run_until_idle(), StepResult::Idle(_)));
+    assert_eq!(calls.all(), [(1, true)]);
+    assert_eq!(
+        read_after_crash(&disk, CrashKeeps::Nothing),
+        entries(1, 5..6, 100)
+    );
+}
+
+#[test]
+fn a_purge_in_a_full_log_does_not_overtake_a_truncation() {
+    let config = small_with(|config| config.max_segments = 4);
+    let (disk, engine, mut writer) = open_new(1, config);
+    let log = engine.group(1);
+    log.append(entries(1, 1..31, 3000), ignore());
+    fill(&engine, &mut writer);
+    log.truncate_after(Some(27), ignore());
+    log.append(entries(2, 28..31, 100), ignore());
+    log.purge(id(2, 29));
+    assert!(matches!(writer.run_until_idle(), StepResult::Idle(_)));
+    assert_eq!(
+        read_after_crash(&disk, CrashKeeps::Nothing),
+        entries(2, 30..31, 100)
+    );
+}
+
 #[test]
 fn entries_that_a_nearly_full_log_admits_never_wait() {
     let config = small_with(|config| config.max_segments = 3);
