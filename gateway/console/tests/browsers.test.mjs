@@ -51,11 +51,16 @@ async function inspect(page, name, text) {
 
 /** Waits until the remote page has the view's size. A picture under a cover is from before a reconnection. */
 const fitted = (page) =>
-  until('the page fits the view', () =>
-    page
+  until('the page fits the view', async () => {
+    const { picture, view } = await page
       .locator('canvas:only-child')
-      .evaluate(({ width, height, parentElement: area }) => width === area.clientWidth && height === area.clientHeight),
-  );
+      .evaluate(({ width, height, parentElement: area }) => ({
+        picture: [width, height],
+        view: [area.clientWidth, area.clientHeight],
+      }));
+    assert.deepEqual(picture, view);
+    return true;
+  });
 
 /** Clicks a row of an agent's page, whose picture is scaled. */
 async function clickRow(page, row) {
