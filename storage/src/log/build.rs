@@ -114,7 +114,7 @@ impl Writer {
     }
 
     /// How far each group's pending purges can be written ahead of their turn. That is limited to the entries that are
-    /// written, and that no earlier operation replaces: the operations that were overtaken must still fit the log.
+    /// written, and that no earlier operation replaces: the overtaken operations must still be valid afterwards.
     fn early_purges(&self) -> BTreeMap<u32, LogId> {
         let (mut purges, mut replaced_from) = (BTreeMap::new(), BTreeMap::new());
         for op in &self.pending {
