@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { after, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { until } from '../../../chaos-tests/browser/cluster.mjs';
 import { launchOptions, startPrivate } from '../js/dist/cli/chromium.js';
 import { PSP } from '../js/dist/index.js';
@@ -70,6 +71,19 @@ test('a slow viewer gets two frames, and later the last picture', async (t) => {
   viewer.acknowledges = true;
   viewer.send({ type: 'ack' });
   await until('the page is white again', () => viewer.frames.at(-1).equals(viewer.frames[0]));
+});
+
+test('a still page is shown in each new size', async (t) => {
+  const started = await start(t);
+  const page = await started.context.newPage();
+  const viewer = await view(t, started);
+  // A JPEG's height follows its start-of-frame marker, the segment's length and the precision.
+  const heightOf = (frame) => frame?.readUInt16BE(frame.indexOf('ffc0', 0, 'hex') + 5);
+  for (let height = 400; height > 200; height -= 10) {
+    await page.setViewportSize({ ...viewport, height });
+    await until(`a frame has the height ${height}`, () => heightOf(viewer.frames.at(-1)) === height);
+    await sleep(250);
+  }
 });
 
 test('a viewer sees only its own tabs, and an invalid message ends it', async (t) => {

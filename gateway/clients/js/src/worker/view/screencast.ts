@@ -29,6 +29,8 @@ export class Screencast {
         if (this.#unacknowledged.push(sessionId) >= CHROMIUM_WINDOW) this.#mayHaveDiscarded = true;
         this.resume();
       });
+      // Chromium discards the first frame of a new size.
+      session.on('Page.frameResized', () => this.#restartSoon()).send('Page.enable').catch(ignore);
       this.#restart();
     }, ignore);
   }
@@ -62,10 +64,12 @@ export class Screencast {
   #restart(): void {
     this.#mayHaveDiscarded = false;
     this.#session?.send('Page.stopScreencast').catch(ignore);
-    this.#session?.send('Page.startScreencast', FORMAT).catch(() => {
-      // Chromium refuses it while a navigation commits.
-      this.#mayHaveDiscarded = true;
-      this.#wait();
-    });
+    // Chromium refuses it while a navigation commits.
+    this.#session?.send('Page.startScreencast', FORMAT).catch(() => this.#restartSoon());
+  }
+
+  #restartSoon(): void {
+    this.#mayHaveDiscarded = true;
+    this.#wait();
   }
 }
