@@ -82,6 +82,7 @@ test('a still page is shown in each new size', async (t) => {
   for (let height = 400; height > 200; height -= 10) {
     await page.setViewportSize({ ...viewport, height });
     await until(`a frame has the height ${height}`, () => heightOf(viewer.frames.at(-1)) === height);
+    // Two frame intervals pass, so that a restart that is still due cannot supply the next size's frame.
     await sleep(250);
   }
 });

@@ -68,6 +68,7 @@ export class Screencast {
     this.#session?.send('Page.startScreencast', FORMAT).catch(() => this.#restartSoon());
   }
 
+  /** Lets `resume` restart the screencast once the viewer has caught up. A restart brings a fresh frame. */
   #restartSoon(): void {
     this.#mayHaveDiscarded = true;
     this.#wait();
