@@ -59,8 +59,8 @@ impl RocksTablet {
                 return Ok(false);
             }
         }
-        // RocksDB deletes replaced tables a moment later.
         for _ in 0..MAX_CHECKS {
+            self.delete_unused_files()?;
             if self.replaced_tables()?.is_empty() {
                 return Ok(true);
             }
@@ -80,6 +80,15 @@ impl RocksTablet {
             thread::park_timeout(CHECK_INTERVAL);
         }
         Err(TabletError::refused("a reader still has an old view"))
+    }
+
+    /// Has RocksDB delete the files that nothing uses any more. It does that after a compaction, but not when a read
+    /// that outlasted the compaction ends. Resuming deletions is the only call that starts it.
+    fn delete_unused_files(&self) -> Result<(), TabletError> {
+        let db = self.handle.db();
+        db.disable_file_deletions()
+            .and_then(|()| db.enable_file_deletions())
+            .map_err(|error| TabletError::rocksdb("deletion of replaced tables", &error))
     }
 
     /// Returns the tables in the directory that the database does not use any more.

@@ -2,6 +2,8 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 
 use bytes::Bytes;
 use model::id::{SessionId, TenantId};
@@ -105,4 +107,36 @@ fn deleted_keys_go_from_tables_and_snapshots_and_others_stay() {
         assert_eq!(there, expected);
         assert!(view.get(&chunk(number)).unwrap().is_some());
     }
+}
+
+/// A read that outlasts a compaction is the last user of the replaced tables. Many readers make that likely.
+#[test]
+fn reads_do_not_keep_replaced_tables_on_the_disk() {
+    let fixture = Fixture::rocksdb();
+    let store = fixture.open();
+    let tablet = store.current();
+    let replace = |round: u32| {
+        let mut txn = tablet.begin();
+        txn.put(wrapped_key(0), value(round, 80));
+        tablet.commit(&txn, &round.to_be_bytes())
+    };
+    let ended = AtomicBool::new(false);
+    let purged = thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(|| {
+                while !ended.load(Ordering::Relaxed) {
+                    tablet.view().get(&wrapped_key(1)).unwrap();
+                }
+            });
+        }
+        let purged = (0..10).try_for_each(|round| {
+            replace(round)?;
+            store.purge_erased(&|| true).map(drop)
+        });
+        ended.store(true, Ordering::Relaxed);
+        purged
+    });
+    purged.unwrap();
+    let replaced: Vec<Bytes> = (0..9).map(|round| value(round, 80)).collect();
+    assert_eq!(count_on_disk(&fixture.directory(), &replaced), 0);
 }
