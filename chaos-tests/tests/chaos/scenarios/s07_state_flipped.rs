@@ -34,9 +34,6 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(15);
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time limit for a scrub that was requested.
 const SCRUB_TIMEOUT: Duration = Duration::from_secs(20);
-/// How often damage is made for a scrub, at most. The load shares the files, so its reads or compactions can meet the
-/// damage first, and the replica is then rebuilt before the scrub gets there.
-const SCRUB_ROUNDS: usize = 3;
 /// Distance in bytes between flipped bytes in files that are read at once. It is small, so that reads meet the damage.
 const HOT_FLIP_INTERVAL: u64 = 8 << 10;
 /// The same in files that are not read.
@@ -55,11 +52,7 @@ async fn damaged_state_is_never_served_and_is_rebuilt_from_another_node() {
         check_damage_that_is_read(&mut play, &client, hot, kind, &cold).await;
         play.until_serves().await;
     }
-    let mut is_found = false;
-    for _ in 0..SCRUB_ROUNDS {
-        is_found = is_found || is_damage_scrubbed(&mut play, &client, (hot + 1) % 3, &cold).await;
-    }
-    play.reached("a scrub found cold damage", is_found);
+    check_damage_that_is_scrubbed(&mut play, &client, (hot + 1) % 3, &cold).await;
     for node in 0..play.rig.count() {
         let read = read_all(&client, node, &cold, Action::Read).await;
         let wrong = read
@@ -115,14 +108,13 @@ async fn check_damage_that_is_read(
     play.reached("a damaged node was read", correct + errors >= cold.len());
 }
 
-/// Flips bytes of values that a node has in memory, so that reads do not meet the damage. The replica must be rebuilt.
-/// Returns whether a scrub found the damage.
-async fn is_damage_scrubbed(
+/// Flips bytes of values that a node has in memory, so that reads do not meet the damage. A scrub must find it.
+async fn check_damage_that_is_scrubbed(
     play: &mut Play,
     client: &ScenarioClient,
     node: usize,
     cold: &[String],
-) -> bool {
+) {
     let read = read_all(client, node, cold, Action::ReadLocal).await;
     let correct = read
         .iter()
@@ -134,6 +126,7 @@ async fn is_damage_scrubbed(
     flip_some(play, node, &values, COLD_FLIP_INTERVAL);
     let found = scrub(play, node).await;
     println!("node {node}: a scrub found {found} damaged places");
+    play.reached("a scrub found cold damage", found > 0.0);
     let repaired = || async { play.metric(node, "psp_replica_repairs_total").await > before };
     let what = "the replica is rebuilt";
     let took = play.rig.until(what, REPAIR_TIMEOUT, repaired).await;
@@ -141,7 +134,6 @@ async fn is_damage_scrubbed(
     until_no_replica_in_repair(play, node).await;
     let second = scrub(play, node).await;
     assert_eq!(second - found, 0.0, "a second pass finds nothing");
-    found > 0.0
 }
 
 /// Creates the cold sessions, and waits until every node has them in tables and blob files, and no longer in its log.
