@@ -83,7 +83,7 @@ impl RocksTablet {
     }
 
     /// Has RocksDB delete the files that nothing uses any more. It does that after a compaction, but not when a read
-    /// that outlasted the compaction ends. Resuming deletions is the only call that starts it.
+    /// that outlasted the compaction ends. Resuming deletions makes it look for such files at once.
     fn delete_unused_files(&self) -> Result<(), TabletError> {
         let db = self.handle.db();
         db.disable_file_deletions()
