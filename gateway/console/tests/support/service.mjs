@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after } from 'node:test';
 import { createClock } from './clock.mjs';
-import { login as loginWith, startSite } from './cluster.mjs';
+import { login as loginWith, startSite, until } from './cluster.mjs';
 import { codeOf, startSmtp } from './smtp.mjs';
 import { startStripe } from './stripe.mjs';
 
@@ -61,6 +61,8 @@ export async function saveAndLoad(api) {
 /** The cookie's value in the login `shop`. */
 export const storedValue = async (api) => (await api('GET', '/sessions/@shop')).cookies[0].value;
 
+const metricsOf = async ({ admin }) => (await fetch(`${admin}/metrics`)).text();
+
 /** Starts three nodes for the tests of a file, on 10 March 2041. Each request goes to the next node. */
 export async function setUpService(options = []) {
   const folder = mkdtempSync(join(tmpdir(), 'console-service-'));
@@ -98,7 +100,13 @@ export async function setUpService(options = []) {
   return {
     ...{ site, smtp, stripe, clock, secrets, mailTo, askForCode, verify },
     /** Restarts the cluster at a later time, with more settings until the next restart. */
-    moveTo: (at, settings) => clock.move(site, Number(new Date(at)), { args: args(settings), env: smtp.env }),
+    async moveTo(at, settings) {
+      await clock.move(site, Number(new Date(at)), { args: args(settings), env: smtp.env });
+      // Another node that wins the election hands over some seconds later. A mail in progress would then be sent twice.
+      await until('the first node leads the cluster', async () =>
+        (await metricsOf(site.nodes[0])).includes('\npsp_raft_leads{group="meta"} 1\n'),
+      );
+    },
     /** A new account. `api` has an owner's key, which outlasts the browser's cookie. */
     async signUp(email, title = 'Acme') {
       const { browser, proof } = await verify(email);
@@ -116,7 +124,7 @@ export async function setUpService(options = []) {
     },
     /** A series, as in `psp_mails_total{outcome="sent"}`, summed over the nodes. */
     async metric(series) {
-      const pages = await Promise.all(site.nodes.map(async ({ admin }) => (await fetch(`${admin}/metrics`)).text()));
+      const pages = await Promise.all(site.nodes.map(metricsOf));
       const lines = pages.flatMap((page) => page.split('\n')).filter((line) => line.startsWith(`${series} `));
       assert.equal(lines.length, pages.length, series);
       return lines.reduce((sum, line) => sum + Number(line.slice(series.length)), 0);
