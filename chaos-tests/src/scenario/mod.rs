@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::Serialize;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 pub(crate) use sampler::metric;
@@ -197,6 +198,11 @@ impl Scenario {
     pub async fn load(&mut self, mix: Mix) {
         let client = self.client(self.target.gateways());
         self.loads.push(mix.start(client).await);
+    }
+
+    /// [Pauses](RunningLoad::pause) the loads until the result is dropped.
+    pub async fn pause_loads(&self) -> Vec<OwnedSemaphorePermit> {
+        futures::future::join_all(self.loads.iter().map(RunningLoad::pause)).await
     }
 
     /// From now on, the loads and the checks at the end use the nodes of this target. The sampler keeps its nodes.

@@ -13,7 +13,7 @@ use model::placement::founding_shard;
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
@@ -72,10 +72,9 @@ impl Mix {
     /// Creates the sessions, and then sends operations until it is stopped.
     pub async fn start(self, client: Client) -> RunningLoad {
         let stop = CancellationToken::new();
-        let client = Arc::new(Mutex::new(Arc::new(client)));
         let shared = Arc::new(Shared {
             mix: self,
-            client: Arc::clone(&client),
+            client: Mutex::new(Arc::new(client)),
             pool: Mutex::new(SessionPool::default()),
             room: Arc::new(Semaphore::new(self.in_progress)),
         });
@@ -94,11 +93,11 @@ impl Mix {
             number += 1;
         }
         let mut tasks = JoinSet::new();
-        tasks.spawn(shared.run(random, number, stop.clone()));
+        tasks.spawn(Arc::clone(&shared).run(random, number, stop.clone()));
         RunningLoad {
             stop,
             tasks,
-            client,
+            shared,
         }
     }
 
@@ -161,14 +160,24 @@ struct PlannedOperation {
 pub struct RunningLoad {
     stop: CancellationToken,
     tasks: JoinSet<()>,
-    client: Arc<Mutex<Arc<Client>>>,
+    shared: Arc<Shared>,
 }
 
 impl RunningLoad {
     /// Sends further operations to these gateways.
     pub fn use_gateways(&self, gateways: Vec<String>) {
-        let mut client = self.client.lock();
+        let mut client = self.shared.client.lock();
         Arc::make_mut(&mut client).gateways = gateways;
+    }
+
+    /// Waits for the operations in progress, and sends no others until the result is dropped. Then it catches up.
+    ///
+    /// # Panics
+    /// [`Mix::in_progress`] does not fit in 32 bits.
+    pub async fn pause(&self) -> OwnedSemaphorePermit {
+        let all = u32::try_from(self.shared.mix.in_progress).expect("a small number");
+        let room = Arc::clone(&self.shared.room).acquire_many_owned(all);
+        room.await.expect("the semaphore is never closed")
     }
 
     /// Sends no more operations, and waits for those in progress.
@@ -231,10 +240,11 @@ fn shard_of_id(id: &str) -> Option<u32> {
     Some(u32::from(founding_shard(id.slot(), SHARDS).0))
 }
 
+#[derive(Debug)]
 struct Shared {
     mix: Mix,
     /// The client for new operations.
-    client: Arc<Mutex<Arc<Client>>>,
+    client: Mutex<Arc<Client>>,
     pool: Mutex<SessionPool>,
     /// Limits the operations in progress to [`Mix::in_progress`].
     room: Arc<Semaphore>,

@@ -115,6 +115,8 @@ async fn check_damage_that_is_scrubbed(
     node: usize,
     cold: &[String],
 ) {
+    // The load has values in the same files, and its writes cause compactions. Either could meet the damage first.
+    let pause = play.scenario.pause_loads().await;
     let read = read_all(client, node, cold, Action::ReadLocal).await;
     let correct = read
         .iter()
@@ -125,6 +127,7 @@ async fn check_damage_that_is_scrubbed(
     let values = files_of_largest_group(play, node, ".blob");
     flip_some(play, node, &values, COLD_FLIP_INTERVAL);
     let found = scrub(play, node).await;
+    drop(pause);
     println!("node {node}: a scrub found {found} damaged places");
     play.reached("a scrub found cold damage", found > 0.0);
     let repaired = || async { play.metric(node, "psp_replica_repairs_total").await > before };
