@@ -8,7 +8,7 @@ from datetime import datetime, timezone
 
 from ._errors import Answer, PSPError
 
-VERSION = "0.11.0"
+VERSION = "0.12.0"
 USER_AGENT = f"psp-edge-python/{VERSION} Python/{platform.python_version()}"
 
 
