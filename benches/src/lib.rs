@@ -1,5 +1,4 @@
-//! Benchmarks: a load generator for PSP Edge and for the systems it is compared with, and Criterion benches of hot
-//! code.
+//! Benchmarks: a load generator for PSP Edge and for the systems it is compared with.
 //!
 //! | file | content |
 //! |---|---|
@@ -17,7 +16,6 @@
 //! | `bin/bench-peers.rs` | runs `comparison/` |
 //! | `bin/bench-ours.rs` | runs `sweep/` |
 //! | `bin/bench-growth.rs` | runs `growth/` |
-//! | `../benches` | Criterion benches |
 //!
 //! Compare results only within one run: machines differ, and so does the same machine at different times.
 
