@@ -19,7 +19,6 @@ jobs:
       options: --privileged --init --volume /dev:/dev
     env:
       CARGO_INCREMENTAL: 0
-      PSP_DEPENDENCIES: /var/cache/psp-edge
     steps:
       - uses: actions/checkout@v6
         with:
@@ -29,11 +28,9 @@ jobs:
       - run: git config --system --add safe.directory '*'
       - uses: actions/cache@v5
         with:
-          key: ${{ runner.arch }}-${{ hashFiles('Cargo.*', 'rust-toolchain.toml', '.cargo/config.toml') }}-${{ github.workflow }}
+          key: ${{ runner.arch }}-${{ hashFiles('Cargo.lock') }}
           restore-keys: ${{ runner.arch }}-
-          path: |
-            /usr/local/cargo/registry
-            /var/cache/psp-edge
+          path: /usr/local/cargo/registry
       - name: ${{ inputs.command }}
         run: sh -ec "$COMMAND"
         env:
