@@ -6,6 +6,7 @@
 
 #![expect(clippy::missing_panics_doc, reason = "every function fails by a panic")]
 
+mod aims;
 mod cluster;
 mod ports;
 mod requests;
@@ -17,6 +18,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+pub use aims::{aim_at_least, aim_at_most};
 pub use cluster::{Cluster, DevFile, Node};
 pub use ports::Ports;
 pub use rustix::process::Signal;

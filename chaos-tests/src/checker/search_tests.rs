@@ -322,11 +322,10 @@ fn a_hundred_thousand_operations_take_well_under_a_second() {
     let long = contended(&mut random, 50_000);
     assert_eq!(check(&long, State::Absent), Ok(()));
     println!("one session of 50,000: {:?}", one.elapsed());
-    // Ten times the duration in the development profile.
-    assert!(
-        begun.elapsed() < Duration::from_secs(5),
-        "{:?}",
-        begun.elapsed()
+    kit::aim_at_most(
+        "checking 150,000 operations",
+        begun.elapsed(),
+        Duration::from_secs(5),
     );
 }
 

@@ -13,7 +13,6 @@ use tokio::time::Instant;
 use crate::dev;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "a figure: `make figures` measures it; scenario 1 cuts the power as well"]
 async fn nothing_acknowledged_is_lost_when_all_nodes_are_killed_at_once() {
     let count = variable::<usize>("KILLS").unwrap_or(4);
     let seed = variable("SEED").unwrap_or(0xED6E);
@@ -51,14 +50,11 @@ async fn nothing_acknowledged_is_lost_when_all_nodes_are_killed_at_once() {
         recoveries.push(recovery);
     }
     recoveries.sort_unstable();
-    println!(
-        "serving again after: median {:?}, longest {:?}",
-        recoveries[count / 2],
-        recoveries[count - 1]
-    );
-    assert!(
-        recoveries[count - 1] <= Duration::from_secs(3),
-        "{recoveries:?}"
+    println!("serving again after: median {:?}", recoveries[count / 2]);
+    kit::aim_at_most(
+        "longest time to serve after killing all nodes",
+        recoveries[count - 1],
+        Duration::from_secs(3),
     );
     cluster.stop().await;
 }

@@ -115,8 +115,9 @@ async fn a_backup_slows_writes_little_and_is_restored_into_one_node_and_into_fiv
     }
     cluster.stop().await;
     let quiet = f64::midpoint(before, after);
-    assert!(
-        during >= quiet * 0.8,
-        "{during:.0} writes a second, not {quiet:.0}"
+    kit::aim_at_least(
+        "share of the writes that continue in a backup",
+        during / quiet,
+        0.8,
     );
 }

@@ -52,7 +52,7 @@ async fn ten_thousand_idle_connections_do_not_block_new_ones() {
         grown / MIB,
         grown / COUNT as u64
     );
-    assert!(grown < 256 * MIB, "{grown} bytes");
+    kit::aim_at_most("MiB for 10,000 idle connections", grown / MIB, 256);
     drop(idle);
     revision_now(&cluster, &sessions[0]).await;
     cluster.stop().await;

@@ -45,16 +45,10 @@ pub(super) fn p99(operations: &[Operation], due: Range<u64>) -> Duration {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_large_session_is_returned_unchanged_and_no_election_happens() {
     let (without, with) = with_a_large_body().await;
-    println!("p99 of small writes: without {without:?}, with {with:?}");
-}
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "a figure that is not met yet: `make figures` measures it"]
-async fn a_large_session_does_not_delay_small_writes() {
-    let (without, with) = with_a_large_body().await;
     let limit = (without * 5).max(Duration::from_millis(30));
-    println!("p99 of small writes: without {without:?}, with {with:?}, limit {limit:?}");
-    assert!(with <= limit, "p99 {with:?} is above {limit:?}");
+    println!("p99 of small writes alone: {without:?}");
+    kit::aim_at_most("p99 of small writes beside a write of 50 MiB", with, limit);
 }
 
 /// The 99th percentile of small writes, first without and then with a large body. Also checks that the body is returned

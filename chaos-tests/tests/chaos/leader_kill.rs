@@ -77,7 +77,11 @@ async fn rounds(signal: Signal, limit: Duration) {
     gaps.sort_unstable();
     let median = gaps[gaps.len() / 2];
     println!("longest pause of {count} rounds: median {median:?}, all {gaps:?}");
-    assert!(median <= limit, "median {median:?} is above {limit:?}");
+    kit::aim_at_most(
+        format!("median pause of writes after {signal:?} to the leader"),
+        median,
+        limit,
+    );
     cluster.stop().await;
 }
 

@@ -1,7 +1,7 @@
 //! Tests that inject faults into clusters, and the simulation.
 //!
-//! They are one program, because each program would have to be linked with the whole server. `scenarios` need root and
-//! run with `make chaos`. `.config/nextest.toml` says which of the others run beside each other.
+//! They are one program, because each program would have to be linked with the whole server. `scenarios` need root.
+//! `.config/suites` says in which suite each test runs.
 
 #![cfg(test)]
 

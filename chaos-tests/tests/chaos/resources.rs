@@ -1,4 +1,4 @@
-//! The resources that an idle cluster and a large one need. `make figures` and `make million` measure them alone on the
+//! The resources that an idle cluster and a large one need. `make measure` and `make million` measure them alone on the
 //! machine, because other tests would change the result.
 
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::{dev, start_balanced};
 
 #[tokio::test]
-#[ignore = "measures the machine: `make figures` runs it alone"]
+#[ignore = "measures the machine: `make measure` runs it alone"]
 async fn an_idle_cluster_costs_little() {
     const FOR: Duration = Duration::from_secs(60);
     let mut cluster = start_balanced(dev()).await;
@@ -22,13 +22,10 @@ async fn an_idle_cluster_costs_little() {
     let percent = (used() - before).as_secs_f64() * 100.0 / from.elapsed().as_secs_f64();
     let most = pids.iter().map(|pid| memory(*pid, "VmRSS")).max();
     let most = most.expect("there are nodes");
-    println!(
-        "three idle nodes: {percent:.1} % of a core in all, at most {} MiB each",
-        most / MIB
-    );
+
     cluster.stop().await;
-    assert!(percent < 10.0, "{percent} %");
-    assert!(most < 150 * MIB, "{most} bytes");
+    kit::aim_at_most("percent of a core for three idle nodes", percent, 10.0);
+    kit::aim_at_most("MiB of an idle node", most / MIB, 150);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -52,8 +49,6 @@ async fn a_million_sessions_need_less_than_a_gibibyte() {
     let most: Vec<u64> = pids.iter().map(|pid| memory(*pid, "VmHWM") / MIB).collect();
     println!("{count} sessions of 4 KiB: at most {most:?} MiB");
     cluster.stop().await;
-    assert!(
-        most.iter().all(|mebibytes| *mebibytes < 1024),
-        "{most:?} MiB"
-    );
+    let most = most.into_iter().max().expect("there are nodes");
+    kit::aim_at_most(format!("MiB of a node with {count} sessions"), most, 1024);
 }

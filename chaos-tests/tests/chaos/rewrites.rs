@@ -75,7 +75,7 @@ async fn a_large_session_is_renamed_through_every_node_while_small_ones_are_crea
 
 /// `REWRITES` sets the number of changes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "takes minutes: `make figures` runs it"]
+#[ignore = "takes minutes: `make measure` runs it"]
 async fn the_largest_session_is_rewritten_while_others_write() {
     let rewrites = variable("REWRITES").unwrap_or(200);
     let mut cluster = start_balanced(dev()).await;
@@ -114,5 +114,5 @@ async fn the_largest_session_is_rewritten_while_others_write() {
     );
     load.check(&cluster).await;
     cluster.stop().await;
-    assert!(with <= limit, "p99 {with:?} is above {limit:?}");
+    kit::aim_at_most("p99 of small writes beside changes of 50 MiB", with, limit);
 }

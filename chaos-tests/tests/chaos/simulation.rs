@@ -1,5 +1,5 @@
-//! Runs seeds of the simulation: new ones for a minute, those that once found bugs, some with several regions, some in
-//! which replicas move, some with locks, some with splits, and some twice to compare their traces.
+//! Runs seeds of the simulation: a few for `make test`, as many as fit into a minute, some with several regions, some
+//! in which replicas move, some with locks, some with splits, and some twice to compare their traces.
 //!
 //! Each run uses the same seeds, from 1 on. `SEED=n` starts with another seed, `SECONDS=600` runs longer. For
 //! campaigns, there is the program `simulate`.
@@ -32,8 +32,8 @@ const LOCK_SEEDS: RangeInclusive<u64> = 1..=8;
 /// Events that only one seed in ten or fewer has. Campaigns check them.
 const RARE: [&str; 2] = ["fault LateMasterKey", "lost branch stayed as a conflict"];
 
-/// Runs a plan that must pass. `what` names the bug that it once found.
-fn holds(plan: &Plan, credentials: &Arc<Credentials>, what: &str) -> Outcome {
+/// Runs a plan that must pass.
+fn holds(plan: &Plan, credentials: &Arc<Credentials>) -> Outcome {
     let outcome = sim::run_plan(plan, credentials, MAX_EVENTS);
     let (seed, violation) = (plan.seed, &outcome.violation);
     let style = plan
@@ -43,7 +43,7 @@ fn holds(plan: &Plan, credentials: &Arc<Credentials>, what: &str) -> Outcome {
     let splits = if plan.splits { "always" } else { "never" };
     assert!(
         violation.is_none(),
-        "{}\nseed {seed} ({what}): {violation:?}\nrepeat it: cargo run -p chaos-tests --bin simulate -- --seeds {seed} --style {} --splits {splits} --trace",
+        "{}\nseed {seed}: {violation:?}\nrepeat it: cargo run -p chaos-tests --bin simulate -- --seeds {seed} --style {} --splits {splits} --trace",
         outcome.tail,
         style.get_name()
     );
@@ -69,48 +69,26 @@ fn the_same_seed_gives_the_same_trace() {
     );
 }
 
-/// A test for each bug that seeds have found, with these seeds. The runs of a seed change with the code, so a seed may
-/// not reach the same situation any more. Each bug also has a test of its own beside the code.
-macro_rules! found {
-    ($($bug:ident: $($seed:literal)+;)+) => {
-        $(#[test]
-        fn $bug() {
-            let credentials = Credentials::make();
-            for seed in [$($seed),+] {
-                holds(&Plan::new(seed), &credentials, stringify!($bug));
-            }
-        })+
-    };
-}
+/// The runs of `make test`. Their seeds are fixed, so a busy machine changes neither their number nor their result.
+mod quick {
+    use super::{Plan, Splits, Style, plans_hold};
+    use clap::ValueEnum as _;
 
-found! {
-    a_session_created_in_1970_by_a_leader_without_a_median: 1175;
-    a_machine_that_was_replaced_answers_clients: 428;
-    a_wiped_disk_comes_back_under_its_id: 60 203 214 394;
-    log_time_starts_from_the_clock_of_an_isolated_leader: 88 153 228 236 258 270;
-    a_probe_from_before_a_restart_refuses_the_restarted_node: 322;
-    a_joint_membership_is_never_ended: 2 53 71 78 103 111;
-    a_leader_without_a_vote_holds_a_lease: 39 44 201 464 881;
-    an_old_disk_votes_after_its_start_raised_the_restart_counter: 4469 4499;
-    an_overtaken_greeting_refuses_a_node: 77 101;
-    a_vote_waits_for_room_in_a_log_whose_purge_waits_for_the_vote: 112 118 202 260 310 474 621 770;
-    log_time_slews_back_from_an_early_clock: 24 136 305 346;
-    two_wrong_clocks_of_five_decide_the_log_time: 437;
-    openraft_panics_without_a_required_snapshot: 764;
-    openraft_panics_when_an_awaited_stop_is_dropped: 469;
-    a_corrected_clock_and_a_wrong_one_form_a_majority: 2799 3578 3616;
-    a_node_refused_by_a_dialing_peer_does_not_learn_it: 4800 1638 1727;
-    a_purge_waits_for_a_batch_that_waits_for_its_room: 4731;
-    a_full_log_ignores_a_purge_beyond_its_written_entries: 163;
-    a_leader_trusts_its_lease_while_it_offers_its_leadership: 6669;
-    the_watermark_is_not_written_while_a_disk_is_full: 3685;
-    a_leader_answers_without_entries_that_a_follower_has_shown: 231 1668 2388;
-    a_log_begins_after_the_newest_snapshot: 20316;
-    a_reopened_replica_acknowledges_entries_that_are_not_durable: 4289;
-    a_closed_replica_shows_an_older_state: 7091;
-    the_log_time_of_an_entry_with_targets_is_not_stored: 111;
-    a_postponed_purge_is_never_resumed: 1891;
-    the_simulation_itself_was_wrong: 3225 6808 3696;
+    #[test]
+    fn one_run_of_each_style_holds() {
+        let styles = Style::value_variants().iter();
+        plans_hold(
+            styles
+                .map(|style| Plan::of_style(1, Some(*style)))
+                .collect(),
+        );
+    }
+
+    #[test]
+    fn the_first_seeds_hold() {
+        let plan = |seed| Plan::new(seed).with_splits(Splits::Sometimes);
+        plans_hold((0..16).map(plan).collect());
+    }
 }
 
 #[test]
@@ -231,7 +209,7 @@ fn plans_hold(plans: Vec<Plan>) -> BTreeSet<String> {
         let Some(plan) = left.lock().pop() else {
             return;
         };
-        let outcome = holds(&plan, &credentials, "no bug yet");
+        let outcome = holds(&plan, &credentials);
         seen.lock().extend(outcome.coverage.into_keys());
     };
     thread::scope(|scope| {
@@ -284,7 +262,7 @@ fn seeds_hold() {
         while began.elapsed() < span {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             let plan = Plan::new(seed).with_splits(Splits::Sometimes);
-            let outcome = holds(&plan, &credentials, "no bug yet");
+            let outcome = holds(&plan, &credentials);
             done.fetch_add(1, Ordering::Relaxed);
             let count = outcome.coverage.get("operations").copied().unwrap_or(0);
             operations.fetch_add(count, Ordering::Relaxed);

@@ -39,7 +39,7 @@ async fn assert_came_by_snapshot(target: &Target) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "a figure: `make figures` measures it; scenario 12 wipes disks under load"]
+#[ignore = "a figure: `make measure` measures it; scenario 12 wipes disks under load"]
 async fn a_wiped_node_returns_under_a_new_id_and_is_rebuilt_under_load() {
     let mut cluster = start_balanced(dev().with_setting("storage.shard_log=1MiB")).await;
     let sessions = create_sessions(&cluster, 8, None).await;

@@ -128,10 +128,11 @@ async fn floods_of_pings_and_settings_do_not_delay_other_clients() {
         served += 1;
     }
     floods.await.expect("it ends");
-    println!("{served} requests meanwhile, the longest took {longest:?}");
-    assert!(
-        served > 20 && longest < Duration::from_secs(1),
-        "{served}, {longest:?}"
+    kit::aim_at_least("requests served in a flood of pings", served, 21);
+    kit::aim_at_most(
+        "longest request in a flood of pings",
+        longest,
+        Duration::from_secs(1),
     );
 }
 

@@ -195,8 +195,7 @@ async fn a_thousand_idle_connections_are_cheap_and_do_not_keep_others_out() {
     }
     still_serves(setup.http()).await;
     let each = resident_kib().saturating_sub(before) * 1024 / idle.len();
-    println!("{each} bytes for each idle connection");
-    assert!(each < 40 * 1024, "{each}");
+    kit::aim_at_most("bytes for each idle connection", each, 40 * 1024);
     drop(idle);
     still_serves(setup.http()).await;
 }

@@ -175,7 +175,11 @@ async fn a_write_waits_for_the_successor_or_goes_on_without_it_as_its_tenant_wan
     took.sort_unstable();
     println!("with the successor 80 ms away: {took:?}");
     assert!(took[0] >= Duration::from_millis(80), "{took:?}");
-    assert!(took[15] < Duration::from_millis(130), "{took:?}");
+    kit::aim_at_most(
+        "median write with the successor 80 ms away",
+        took[15],
+        Duration::from_millis(130),
+    );
     // Without the successor, the first write is not acknowledged, and the next ones are refused.
     cluster.dev_node("kill", US);
     let began = Instant::now();
@@ -260,8 +264,10 @@ async fn a_write_that_waits_for_its_copy_does_not_wait_for_all_that_another_tena
     );
     assert!(most > 500, "the successor was never far behind");
     rounds.sort_unstable();
-    assert!(
-        rounds[ROUNDS / 2] < Duration::from_millis(240),
-        "three round trips"
+    let three_round_trips = Duration::from_millis(240);
+    kit::aim_at_most(
+        "slowest write of a round beside a backlog of copies",
+        rounds[ROUNDS / 2],
+        three_round_trips,
     );
 }

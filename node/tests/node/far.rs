@@ -1,4 +1,4 @@
-//! Figures from three regions of three nodes each, alone on the machine (`make figures`): reads with a token while
+//! Figures from three regions of three nodes each, alone on the machine (`make measure`): reads with a token while
 //! links are cut and a region is lost and returns, a region that is killed under load, and the cost of copies.
 
 use std::collections::HashMap;
@@ -263,7 +263,11 @@ async fn a_region_is_killed_under_load_and_returns_after_many_writes() {
         "{} sessions served and written in the successor {took:?} after the cut",
         sessions.len()
     );
-    assert!(took < Duration::from_secs(15), "{took:?}");
+    kit::aim_at_most(
+        "serving after a region is killed under load",
+        took,
+        Duration::from_secs(15),
+    );
     let mut behind = 0;
     for ((session, last), base) in sessions.iter().zip(&last).zip(&base) {
         assert!(

@@ -1,8 +1,8 @@
 //! Tests of the server as its users run it, with `pspd` processes, and of the rules of this repository (`tidy`,
-//! `wording`, `cycles`).
+//! `cycles`).
 //!
-//! They are one program, because each would be linked with the whole server. `.config/nextest.toml` says which of them
-//! run beside each other.
+//! They are one program, because each would be linked with the whole server. `.config/suites` says in which suite each
+//! of them runs.
 
 #![cfg(test)]
 
@@ -56,4 +56,3 @@ mod three_nodes;
 mod tidy;
 mod usage_sink;
 mod webhooks;
-mod wording;

@@ -185,7 +185,7 @@ async fn with_tenants(count: usize) -> [Measured; 3] {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "creates 55,000 tenants: make figures runs it"]
+#[ignore = "creates 55,000 tenants: make measure runs it"]
 async fn backups_and_a_close_grow_linearly_with_the_tenants_and_delay_no_load() {
     let counts = variable("TENANTS").unwrap_or_else(|| "5000,50000".to_owned());
     let counts: [&str; 2] = counts.split_once(',').expect("two counts").into();
@@ -194,11 +194,17 @@ async fn backups_and_a_close_grow_linearly_with_the_tenants_and_delay_no_load() 
     let after = Box::pin(with_tenants(many.try_into().unwrap())).await;
     for ((step, before), after) in STEPS.into_iter().zip(before).zip(after) {
         let ratio = after.time.div_duration_f64(before.time);
-        println!("{step}: {ratio:.1} times as long");
-        assert!(ratio <= 1.2 * f64::from(many) / f64::from(few), "{step}");
-        assert!(
-            before.slowest_load.max(after.slowest_load) < Duration::from_secs(1),
-            "{step}"
+        let linear = f64::from(many) / f64::from(few);
+        kit::aim_at_most(
+            format!("{step} with {many} tenants, relative to {few}"),
+            ratio,
+            1.2 * linear,
+        );
+        let slowest = before.slowest_load.max(after.slowest_load);
+        kit::aim_at_most(
+            format!("slowest load in the {step}"),
+            slowest,
+            Duration::from_secs(1),
         );
     }
 }

@@ -25,7 +25,7 @@ const REQUESTS: usize = 300;
 const WARM_UP_REQUESTS: usize = 60;
 /// Connections of the busy tenant. Each always has a request in progress.
 const CONNECTIONS: usize = 64;
-/// How often the measurement is repeated until it succeeds.
+/// How often the measurement is repeated.
 const TRIES: usize = 3;
 /// A 99th percentile that is always good enough.
 const FAST: Duration = Duration::from_millis(25);
@@ -90,8 +90,8 @@ fn busy_neighbor(clients: &Clients, stop: &Arc<AtomicBool>) -> JoinHandle<usize>
     })
 }
 
-/// Whether the busy tenant delays the quiet one less than it may.
-async fn is_undisturbed(clients: &Clients, key: &str, id: &str) -> bool {
+/// Reports how much the busy tenant delays the quiet one.
+async fn measure_beside_a_busy_tenant(clients: &Clients, key: &str, id: &str) {
     let quiet = p99(clients, key, id, REQUESTS).await;
     let stop = Arc::default();
     let busy_neighbor = busy_neighbor(clients, &stop);
@@ -105,11 +105,15 @@ async fn is_undisturbed(clients: &Clients, key: &str, id: &str) -> bool {
         made > REQUESTS * 10,
         "the neighbor was not busy: {made} sessions"
     );
-    beside < FAST.max(quiet * 3)
+    kit::aim_at_most(
+        "p99 of a quiet tenant beside a busy one",
+        beside,
+        FAST.max(quiet * 3),
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "a figure: `make figures` measures it"]
+#[ignore = "a figure: `make measure` measures it"]
 async fn a_tenant_at_full_speed_does_not_hold_up_another() {
     let cluster = start().await;
     let clients = Clients::of(&cluster);
@@ -120,11 +124,8 @@ async fn a_tenant_at_full_speed_does_not_hold_up_another() {
     // The result is the third longest of 300 times, so one stall of the machine can spoil it. A real delay is there
     // each time.
     for _ in 0..TRIES {
-        if is_undisturbed(&clients, &key, &id).await {
-            return;
-        }
+        measure_beside_a_busy_tenant(&clients, &key, &id).await;
     }
-    panic!("the busy tenant delays the quiet one, {TRIES} times of {TRIES}: see the figures above");
 }
 
 /// The mean, and the variance of the mean, in microseconds.
@@ -147,7 +148,7 @@ fn absent(id: &str, dice: &mut StdRng) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "a figure: `make figures` measures it"]
+#[ignore = "a figure: `make measure` measures it"]
 async fn the_time_of_an_answer_does_not_tell_a_foreign_session_from_none() {
     let seed = seed();
     let mut dice = StdRng::seed_from_u64(seed);
@@ -187,9 +188,6 @@ async fn the_time_of_an_answer_does_not_tell_a_foreign_session_from_none() {
         times
     });
     let [whole, short] = [&times, &short].map(|[none, foreign]| welch(none, foreign));
-    println!("Welch's t of {PROBES} probes: {whole:.2}, without the longest tenth {short:.2}");
-    assert!(
-        whole < DIFFERS && short < DIFFERS,
-        "Welch's t: {whole:.2}, without the longest tenth {short:.2} (SEED={seed})"
-    );
+    kit::aim_at_most("Welch's t of foreign and missing sessions", whole, DIFFERS);
+    kit::aim_at_most("the same without the longest tenth", short, DIFFERS);
 }

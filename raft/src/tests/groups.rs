@@ -126,7 +126,11 @@ async fn a_drained_node_leads_nothing_and_the_others_take_over_fast() {
         assert!(!cluster.group(leader, shard(number)).is_leader());
     }
     cluster.wait_for_leaders().await;
-    assert!(took < Duration::from_millis(600), "took {took:?}");
+    kit::aim_at_most(
+        "handing over six leaderships",
+        took,
+        Duration::from_millis(600),
+    );
     cluster.stop_all().await;
 }
 

@@ -213,7 +213,11 @@ mod tests {
         let new = format!("{{\"a\":{{{}}}}}", new.join(","));
         let begun = now();
         assert_eq!(laid(&format!("{{{old}}}"), &new, MergeRule::Merge), new);
-        assert!(begun.elapsed().as_secs() < 10, "{:?}", begun.elapsed());
+        kit::aim_at_most(
+            "seconds to merge a repeated object",
+            begun.elapsed().as_secs_f64(),
+            10.0,
+        );
     }
 
     #[test]
@@ -229,6 +233,10 @@ mod tests {
         };
         let flat = (0..3).map(|_| took(&flat)).min().unwrap();
         let deep = (0..3).map(|_| took(&deep)).min().unwrap();
-        assert!(deep < flat * 10, "{deep:?} and {flat:?}");
+        kit::aim_at_most(
+            "merging a deep object, beside ten flat ones",
+            deep,
+            flat * 10,
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Counts the processor instructions of writes and reads. `write-path` carries them out in memory, each kind on a
 //! thread of its own, and `valgrind` counts by thread.
 //!
-//! The counts are those of a development build, so they compare only with each other. Also, SHA-256 has no instructions
+//! The counts are those of a build with test hooks, so they compare only with each other. Also, SHA-256 has no instructions
 //! of its own under `valgrind`. Two counts of the same program differ by a thousandth, because keys and nonces are
 //! random.
 
@@ -45,7 +45,7 @@ impl Counting {
             .spawn();
         Self {
             _folder: folder,
-            child: child.expect("strace and valgrind are installed (`.ci/setup test` does it)"),
+            child: child.expect("strace and valgrind are installed (`make measure` does it)"),
         }
     }
 
@@ -63,7 +63,7 @@ impl Counting {
             .collect();
         assert!(
             counted.status.success() && threads.len() > KINDS.len(),
-            "valgrind ({}; `.ci/setup test` installs it) said:\n{said}",
+            "valgrind ({}; `make measure` installs it) said:\n{said}",
             counted.status
         );
         // Threads that the service starts come first.

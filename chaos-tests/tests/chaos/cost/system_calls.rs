@@ -113,7 +113,7 @@ pub(super) async fn measure() -> BTreeMap<String, Calls> {
 /// `prctl` is skipped: with it the node closes its memory to debuggers, and only root's `strace` could read requests.
 fn traced(folder: &Path, record: &Path) -> String {
     let may_trace = run("strace", &["-D", "-o", "/dev/null", "true"]);
-    may_trace.expect("strace is installed (`.ci/setup test` does it) and permitted");
+    may_trace.expect("strace is installed (`make measure` does it) and permitted");
     let program = folder.join("traced");
     let text = format!(
         "#!/bin/sh\n\

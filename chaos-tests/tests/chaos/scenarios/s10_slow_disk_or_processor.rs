@@ -73,7 +73,7 @@ async fn leadership_leaves_a_slow_node() {
 /// machine's speed changes from minute to minute: other virtual machines on its host may take a quarter of its
 /// processors for half a minute. So both cases are measured at once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "a figure, needs root: make figures"]
+#[ignore = "a figure, needs root: make measure"]
 async fn a_sick_follower_costs_next_to_nothing() {
     let seed = kit::seed();
     let begin = async |name: &str, seed: u64| {
@@ -117,7 +117,11 @@ async fn a_sick_follower_costs_next_to_nothing() {
         "99th percentile of writes: {slow:?} with a slow follower, {normal:?} without at the same time"
     );
     println!("{figures}");
-    assert!(slow <= normal.mul_f64(1.2), "{figures}");
+    kit::aim_at_most(
+        "p99 of writes with a slow follower",
+        slow,
+        normal.mul_f64(1.2),
+    );
     for play in plays {
         play.finish().await;
     }

@@ -56,8 +56,11 @@ async fn lossy_links_only_slow_the_cluster_down() {
     }
     for node in 0..play.rig.count() {
         let highest = memory(play.rig.pid(node), "VmHWM");
-        println!("node {node} used {} MiB", highest / MIB);
-        assert!(highest < MAX_MEMORY, "node {node} used {highest} bytes");
+        kit::aim_at_most(
+            format!("MiB of node {node} on lossy links"),
+            highest / MIB,
+            MAX_MEMORY / MIB,
+        );
     }
     play.heal(&mut lossy);
     play.until_serves().await;

@@ -41,7 +41,7 @@ struct Region {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "a figure, needs root: make figures"]
+#[ignore = "a figure, needs root: make measure"]
 async fn no_request_fails_and_replicas_and_leaders_become_even() {
     let first = kit::seed();
     for seed in (first..).take(variable("PAIRS").unwrap_or(1)) {

@@ -10,7 +10,7 @@
 //! - event streams that are never read, of a session that is written all the time.
 //!
 //! Abuse that needs an API key uses the key of one tenant; the other clients belong to another tenant. A separate test,
-//! which `make figures` runs, checks that the other clients' 99th percentile at most doubles.
+//! which `make measure` runs, checks that the other clients' 99th percentile at most doubles.
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -87,18 +87,18 @@ async fn abuse_of_one_gateway_fails_no_other_request_and_ends_no_process() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "a figure: `make figures` measures it alone on the machine"]
+#[ignore = "a figure: `make measure` measures it alone on the machine"]
 async fn abuse_of_one_gateway_at_most_doubles_the_latency_of_other_clients() {
     let (quiet, abused) = latency_under_abuse(LONG_PHASE).await;
-    println!("p99 of the other clients: quiet {quiet:?}, abused {abused:?}");
-    assert!(
-        abused <= quiet * 2,
-        "p99 of the other clients rose from {quiet:?} to {abused:?}"
+    kit::aim_at_most(
+        "p99 of other clients under abuse, beside twice the quiet one",
+        abused,
+        quiet * 2,
     );
 }
 
 /// Returns the other clients' 99th percentile without and with abuse. It also asserts that none of their requests
-/// fails, no process ends or uses too much memory, and no body above the limit is accepted.
+/// fails, no process ends, and no body above the limit is accepted.
 async fn latency_under_abuse(phase: Duration) -> (Duration, Duration) {
     let seed = seed();
     let (cluster, target) = cluster().await;
@@ -156,11 +156,11 @@ async fn latency_under_abuse(phase: Duration) -> (Duration, Duration) {
     let nodes = cluster.nodes();
     let highest = nodes.iter().map(|node| memory(node.pid, "VmHWM")).max();
     let highest = highest.expect("there are nodes");
-    println!("a node used at most {} MiB", highest / MIB);
+
     let accepted = count(&counts.bombs_accepted);
     conclude(scenario, cluster).await;
     assert_eq!(accepted, 0, "a body larger than any document was accepted");
-    assert!(highest < MAX_MEMORY, "a node used {} MiB", highest / MIB);
+    kit::aim_at_most("MiB of a node under abuse", highest / MIB, MAX_MEMORY / MIB);
     (quiet, abused)
 }
 

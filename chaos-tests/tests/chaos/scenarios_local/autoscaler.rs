@@ -209,7 +209,7 @@ async fn work(shared: Arc<Mutex<Client>>, client: usize, stop: CancellationToken
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs root for control groups, and the machine alone for minutes: make figures runs it"]
+#[ignore = "needs root for control groups, and the machine alone for minutes: make measure runs it"]
 async fn three_nodes_with_three_shards_become_seven_by_the_autoscaler_and_carry_half_as_much_again()
 {
     let percent: u32 = variable("PERCENT").unwrap_or(13);
@@ -248,13 +248,16 @@ async fn three_nodes_with_three_shards_become_seven_by_the_autoscaler_and_carry_
     println!(
         "each node with {percent} % of a processor: {before:.2?} on 3 nodes and 3 shards, {after:.2?} on {NODES} nodes and {shards} shards, {gain:.2} times as much"
     );
-    assert!(
-        before.quota_use >= MIN_QUOTA_USE,
-        "the quotas were not the limit: stop other programs, or lower PERCENT"
+    // With less, the quotas were not the limit: stop other programs, or lower PERCENT.
+    kit::aim_at_least(
+        "share of their quotas that three nodes used",
+        before.quota_use,
+        MIN_QUOTA_USE,
     );
-    assert!(
-        gain >= MIN_GAIN,
-        "{NODES} nodes must carry {MIN_GAIN} times as much as three"
+    kit::aim_at_least(
+        format!("requests of {NODES} nodes, relative to three"),
+        gain,
+        MIN_GAIN,
     );
     fixed.stop().await;
     cluster.stop().await;

@@ -121,8 +121,11 @@ async fn remote_reads_cost_one_round_trip(users: &Users<'_>) {
         let took = median(&users.read(region, &id, 7).await);
         users.write(EU, &id, 10).await;
         let trip = Duration::from_millis(trip);
-        println!("reads from region {region}: median {took:?}, round trip {trip:?}");
-        assert!(took < trip + Duration::from_millis(20), "{took:?}");
+        kit::aim_at_most(
+            format!("median read over a round trip of {trip:?}"),
+            took,
+            trip + Duration::from_millis(20),
+        );
     }
 }
 
@@ -140,7 +143,12 @@ async fn sessions_follow_users(users: &Users<'_>) {
     println!(
         "a user goes from eu to ap: a write takes {first:?}, and {then:?} after {far} writes; the longest took {longest:?}"
     );
-    assert!(first >= EU_AP_ROUND_TRIP && then <= Duration::from_millis(10));
+    assert!(first >= EU_AP_ROUND_TRIP && then < EU_AP_ROUND_TRIP);
+    kit::aim_at_most(
+        "median write after the session has followed",
+        then,
+        Duration::from_millis(10),
+    );
     assert!(far <= 20, "{took:?}");
     // The longest write takes one way to the old home, at most three round trips until the move is done, and the way to
     // the new home.

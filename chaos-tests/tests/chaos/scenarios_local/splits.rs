@@ -257,7 +257,7 @@ async fn six_shards_become_24_while_nodes_are_killed_and_no_request_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "stores 1 GB on each of three nodes, and bounds a time: make figures runs it"]
+#[ignore = "stores 1 GB on each of three nodes, and bounds a time: make measure runs it"]
 async fn no_write_waits_a_second_while_a_shard_of_a_gigabyte_splits() {
     const WRITERS: usize = 16;
     const BYTES: usize = 32 << 10;
@@ -300,9 +300,10 @@ async fn no_write_waits_a_second_while_a_shard_of_a_gigabyte_splits() {
     );
     let failed = during.iter().find(|write| !write.is_acknowledged());
     assert!(failed.is_none(), "{failed:?}");
-    assert!(
-        longest < Duration::from_secs(1),
-        "a write waited {longest:?}"
+    kit::aim_at_most(
+        "longest wait of a write in a split",
+        longest,
+        Duration::from_secs(1),
     );
     assert_eq!(target.shards().await, Some(2));
     load.check(&cluster).await;

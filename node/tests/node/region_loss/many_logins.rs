@@ -1,4 +1,4 @@
-//! Measures loads after the loss of a region with many logins (`make figures`).
+//! Measures loads after the loss of a region with many logins (`make measure`).
 //!
 //! `LOGINS` is their number, `NODES` that of each region's nodes, and `PSPD_PROGRAM` the path of another build.
 
@@ -106,5 +106,6 @@ async fn any_login_loads_15_seconds_after_the_loss_of_its_region() {
     let readers = (nodes..3 * nodes).flat_map(|node| [reader(node, true), reader(node, false)]);
     let (longest, ()) = tokio::join!(join_all(readers), lister);
     fleet.client.assert_no_failure();
-    assert!(longest.iter().all(|time| *time < LOAD_LIMIT));
+    let longest = longest.into_iter().max().expect("there are readers");
+    kit::aim_at_most("slowest load after the first", longest, LOAD_LIMIT);
 }

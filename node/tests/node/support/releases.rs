@@ -30,7 +30,7 @@ pub(crate) fn to_record() -> (PathBuf, PathBuf) {
 }
 
 /// Makes three tests of each async function that takes the folder of a release: `oldest`, `newest` and `between`. Only
-/// the profile `full` of nextest runs the last one.
+/// `make test-releases` runs the last one.
 macro_rules! for_each_release {
     ($($test:ident),+ $(,)?) => {
         $(mod $test {

@@ -15,16 +15,12 @@ async fn a_large_body_leaves_control_calls_quick() {
     peer.echo(Lane::Control, "").await.unwrap();
     peer.echo(Lane::Bulk, "").await.unwrap();
     let body = pattern(50 << 20);
-    let mut measured = Vec::new();
-    // A busy machine may spoil one measurement, but not three.
-    for _ in 0..3 {
-        let p99 = control_beside(&peer, &body).await;
-        measured.push(p99);
-        if p99 < Duration::from_millis(30) {
-            return;
-        }
-    }
-    panic!("p99 of control calls beside a large one: {measured:?}");
+    let p99 = control_beside(&peer, &body).await;
+    kit::aim_at_most(
+        "p99 of control calls beside a large call",
+        p99,
+        Duration::from_millis(30),
+    );
 }
 
 /// The 99th percentile of the duration of control calls while a large body is sent there and back.

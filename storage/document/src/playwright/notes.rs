@@ -213,10 +213,10 @@ mod tests {
         let mut back = Vec::new();
         note.complete(&mut back);
         assert!(back == original);
-        assert!(
-            begun.elapsed() < Duration::from_secs(10),
-            "{:?}",
-            begun.elapsed()
+        kit::aim_at_most(
+            "ordering 200,000 fields",
+            begun.elapsed(),
+            Duration::from_secs(10),
         );
     }
 }

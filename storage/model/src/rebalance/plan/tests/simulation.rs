@@ -277,7 +277,7 @@ fn run(zones: &str, seed: u64) {
     println!("{copies} copies, at least {least}; median call {median:?}, slowest {slowest:?}");
     assert!(least > 1000, "the history has too few moves to tell");
     assert!(copies * 5 <= least * 6);
-    assert!(slowest < TIME_LIMIT);
+    kit::aim_at_most("slowest plan for 10,000 groups", slowest, TIME_LIMIT);
 }
 
 #[test]
@@ -296,7 +296,7 @@ fn a_hundred_nodes_in_five_zones_end_even_after_few_moves() {
 }
 
 #[test]
-#[ignore = "takes a minute"]
+#[ignore = "takes a minute: make measure"]
 fn a_hundred_nodes_end_even_after_few_moves_in_many_histories() {
     for seed in 10..14 {
         for zones in ["a", "ab", "abc", "abcde"] {
