@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, join, relative } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { PSP, SessionNotFoundError } from '../js/dist/index.js';
-import { startShop } from './guides/shop.mjs';
+import { startShop } from '../demo/shop.mjs';
 import { startCluster } from './support/cluster.mjs';
 import { testForms } from './support/forms.mjs';
 import { CLIENTS, run } from './support/programs.mjs';
