@@ -2,11 +2,11 @@
 //
 // A profile's key goes only to the profile's addresses. A client that has an address and a key reads no file.
 
-import { readFileSync } from 'node:fs';
 import { baseOf, parseNodes } from './endpoints.js';
 import { invalid } from './errors.js';
 import { type Profile, profilePath, profilesFile, readProfiles, variable } from './profiles.js';
 import { PROGRAM } from './program.js';
+import { readText } from './text-files.js';
 import type { Options } from './types.js';
 
 /** A cluster and the key for it. */
@@ -16,6 +16,8 @@ export interface Access {
   /** The profile that has supplied the key. */
   profile?: string;
 }
+
+const KEY = /^[!-~]+$/;
 
 let pinned: { access?: Access } | undefined;
 
@@ -43,16 +45,19 @@ function chosenProfile(): (Profile & { name: string }) | undefined {
 }
 
 function readKey(name: string, file: string): string {
+  let why: string | undefined;
   try {
-    return readFileSync(profilePath(file), 'utf8');
+    const key = readText(profilePath(file)).trim();
+    if (KEY.test(key)) return key;
+    why = key ? 'it has several lines, or characters that no key has' : 'it is empty';
   } catch (error) {
-    const { code } = error as NodeJS.ErrnoException;
-    throw invalid(`Cannot read the key file of the profile "${name}" (${code}): run \`${PROGRAM} auth\`.`);
+    why = (error as NodeJS.ErrnoException).code;
   }
+  throw invalid(`Cannot read the key file of the profile "${name}" (${why}): correct it, or run \`${PROGRAM} auth\`.`);
 }
 
 function checked(key = ''): string {
-  if (/^[!-~]+$/.test(key.trim())) return key.trim();
+  if (KEY.test(key.trim())) return key.trim();
   const advice = `run \`${PROGRAM} auth\`, or set PSP_API_KEY`;
   throw invalid(`The API key is missing, or has characters that no key has: ${advice}.`);
 }
@@ -69,7 +74,7 @@ export function readAccess(options: Options = {}): Access {
     throw invalid(`The API key is missing, and the profile "${profile.name}" is for another endpoint: ` +
       `run \`${PROGRAM} auth\`, or set PSP_PROFILE or PSP_API_KEY.`);
   }
-  return { endpoint, apiKey: checked(readKey(profile.name, profile.key_file)), profile: profile.name };
+  return { endpoint, apiKey: readKey(profile.name, profile.key_file), profile: profile.name };
 }
 
 /** The access of a new client. */

@@ -1,11 +1,12 @@
 // Reads `client.toml`, the profiles that `pspd profile` and `psp-edge auth` write.
 
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 // @ts-expect-error -- The package has a CommonJS build, but declares its types only as a module.
 import { TomlError, parse } from 'smol-toml';
 import { invalid } from './errors.js';
+import { readText } from './text-files.js';
 
 /** The fields of a profile that the packages use. `pspd` has more, and refuses a file with unknown ones. */
 export interface Profile {
@@ -45,7 +46,7 @@ export function readProfiles(): Profiles {
   const file = profilesFile();
   let content: Record<string, unknown> = {};
   try {
-    if (existsSync(file)) content = parse(readFileSync(file, 'utf8'));
+    if (existsSync(file)) content = parse(readText(file));
   } catch (error) {
     // The parser's message quotes the line, which may have a key that does not belong there.
     const why = error instanceof TomlError ? `invalid TOML in line ${error.line}` : (error as { code?: string }).code;

@@ -1,15 +1,15 @@
 // The nodes that a worker talks to, and its key.
 
-import { readFileSync } from 'node:fs';
 import { parseNodes } from '../endpoints.js';
 import { invalid } from '../errors.js';
 import { reach } from '../network.js';
+import { readText } from '../text-files.js';
 import { USER_AGENT } from '../version.js';
 
 function readKey(file: string | undefined): string {
   let text = process.env.PSP_WORKER_KEY ?? '';
   try {
-    if (file) text = readFileSync(file, 'utf8');
+    if (file) text = readText(file);
   } catch (error) {
     throw invalid(`Cannot read --key-file ${file} (${(error as NodeJS.ErrnoException).code}).`);
   }

@@ -3,6 +3,8 @@
 A profile's key goes only to the profile's addresses. A client that has an address and a key reads no file.
 """
 
+import codecs
+import errno
 import os
 import re
 import sys
@@ -19,6 +21,9 @@ if sys.version_info >= (3, 11):
 else:
     import tomli as tomllib
 
+_KEY = re.compile(r"[\s\ufeff]*([!-~]+)[\s\ufeff]*")
+"""A byte order mark counts as a space, as in JavaScript: `$(cat FILE)` puts it into a variable."""
+
 
 @dataclass(frozen=True)
 class _Profile:
@@ -27,9 +32,21 @@ class _Profile:
     key_file: Path | None
 
 
+def _read_text(file: Path) -> str:
+    """Reads UTF-8, or UTF-16 with a byte order mark, as `>` writes it in Windows PowerShell.
+
+    The result has no such mark, and its lines end in LF. The npm package has the same rules.
+    """
+    data = file.read_bytes()
+    text = data.decode("utf-16" if data[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE) else "utf-8", "replace")
+    if "\0" in text:
+        raise OSError(errno.EILSEQ, "unsupported encoding, save it as UTF-8")
+    return re.sub(r"\r\n?", "\n", text.lstrip("\ufeff"))
+
+
 def _read_profiles(file: Path) -> dict[str, Any]:
     try:
-        content = tomllib.loads(file.read_text("utf-8-sig")) if os.path.exists(file) else {}
+        content = tomllib.loads(_read_text(file)) if os.path.exists(file) else {}
     except (OSError, ValueError) as failure:
         # The parser's message can quote a key that does not belong in the file.
         why = failure.strerror if isinstance(failure, OSError) else "invalid TOML"
@@ -66,10 +83,14 @@ def _key_for(nodes: list[str], profile: _Profile | None) -> str:
         advice = "run `psp-edge auth`, or set PSP_PROFILE or PSP_API_KEY"
         raise PSPError(f'The API key is missing, and the profile "{profile.name}" is for another endpoint: {advice}.')
     try:
-        return profile.key_file.read_text("utf-8", errors="replace")
+        text = _read_text(profile.key_file)
+        if _KEY.fullmatch(text):
+            return text
+        why = "it has several lines, or characters that no key has" if text.strip() else "it is empty"
     except OSError as failure:
-        problem = f'Cannot read the key file of the profile "{profile.name}" ({failure.strerror})'
-        raise PSPError(f"{problem}: run `psp-edge auth`.") from None
+        why = str(failure.strerror)
+    problem = f'Cannot read the key file of the profile "{profile.name}" ({why})'
+    raise PSPError(f"{problem}: correct it, or run `psp-edge auth`.")
 
 
 def read_access(endpoint: str | Sequence[str] | None, key: str | None) -> tuple[list[str], str]:
@@ -83,8 +104,8 @@ def read_access(endpoint: str | Sequence[str] | None, key: str | None) -> tuple[
         nodes = parse_nodes(profile.endpoint, f'the profile "{profile.name}"')
     else:
         nodes = parse_nodes(endpoint or "")
-    key = (_key_for(nodes, profile) if key is None else key).strip()
-    if not re.fullmatch(r"[!-~]+", key):
+    found = _KEY.fullmatch(_key_for(nodes, profile) if key is None else key)
+    if not found:
         advice = "run `psp-edge auth`, or set PSP_API_KEY"
         raise PSPError(f"The API key is missing, or has characters that no key has: {advice}.")
-    return nodes, key
+    return nodes, found[1]
