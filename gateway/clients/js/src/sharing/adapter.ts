@@ -85,9 +85,9 @@ export interface SiteChoice {
 export interface Adapter {
   /** The agent sets it before the first step. */
   engine: Engine;
-  /** Playwright's name of the browser's engine, such as `chromium`. */
+  /** Playwright's name of the browser's engine, such as `chromium`. Until `guard`, that may be a guess. */
   readonly browserType: string;
-  /** The same object for all adapters of one browser, which share one CDP session. */
+  /** The same object for all adapters of one browser, which share one CDP session. It is valid after `guard`. */
   readonly browser: object;
   /** The context for the work, if a test runner or the program has made it. */
   readonly lent?: Handle;

@@ -223,26 +223,32 @@ export class Agent {
 
   /** Puts the stored login into the context, and checks it. */
   async #try(): Promise<Failed | undefined> {
-    const [{ api, settings }, { browserType }] = [this.#parts, this.adapter];
+    const { api, settings } = this.#parts;
     api.id = undefined;
     const snapshot = await this.#logins.loadResumed();
-    const [pattern] = this.#logins.patterns;
-    if (pattern !== undefined && browserType !== 'chromium' && !settings.isExclusive) {
-      throw invalid(`Session "${api.name}" cannot share the refresh "${pattern}" in ${browserType}: ` +
-        'that browser could send a spent token. Use Chromium, or pass `exclusive`.');
-    }
+    this.#checkBrowserType();
     const reason = settings.isHosted ? undefined : this.#logins.problemOf(snapshot);
     debug?.(`"${api.name}": loaded version ${snapshot.version}${reason ? `, but ${reason}` : ''}`);
     this.#creates = reason !== undefined;
     if (reason !== undefined && !(reason === REASONS.missing && settings.mayStartEmpty)) return { snapshot, reason };
     api.id = snapshot.sites.body.id;
-    this.#warnAbout(snapshot, reason === undefined);
     await this.#queue.run(() => this.#fill());
+    // The type of a wrapped browser is known only now.
+    this.#checkBrowserType();
+    this.#warnAbout(snapshot, reason === undefined);
     await this.#configure();
     const refusal = await (settings.hasCheck ? this.#check() : this.#probeBeforeTest());
     if (refusal === undefined) return void (await this.#logins.reportGood());
     api.id = undefined;
     return { snapshot, reason: refusal };
+  }
+
+  /** Refuses a refresh pattern outside Chromium. */
+  #checkBrowserType(): void {
+    const [{ api, settings }, { browserType }, [pattern]] = [this.#parts, this.adapter, this.#logins.patterns];
+    if (pattern === undefined || browserType === 'chromium' || settings.isExclusive) return;
+    throw invalid(`Session "${api.name}" cannot share the refresh "${pattern}" in ${browserType}: ` +
+      'that browser could send a spent token. Use Chromium, or pass `exclusive`.');
   }
 
   /** A test that logs out at the site saves nothing. So the next one must find out that `login` has to run. */
@@ -282,7 +288,9 @@ export class Agent {
       else {
         const [earlier, mark] = [this.#tap, this.adapter.browserType === 'chromium' && newMark()];
         await driver.open(state, mark ? [mark] : []);
-        if (mark) this.#tap = await Network.tap(this.adapter, mark, (it) => this.#handle(it));
+        // A wrapped browser was taken for Chromium, and only a tap removes the mark.
+        if (mark && this.adapter.browserType !== 'chromium') await driver.open(state, []);
+        else if (mark) this.#tap = await Network.tap(this.adapter, mark, (it) => this.#handle(it));
         await earlier?.close();
       }
       [this.#openedAs, updates.jar] = [identity, this.#tap];

@@ -2,6 +2,7 @@
 
 import type { Browser, BrowserContext, BrowserContextOptions, Page } from 'playwright-core';
 import { readStorage } from '../../browser.js';
+import { invalid } from '../../errors.js';
 import { readIdentity } from '../../identity.js';
 import { rewrite } from '../../restore.js';
 import { mirror } from '../../session-storage.js';
@@ -37,18 +38,24 @@ export async function askFrames<T>(context: Pick<BrowserContext, 'pages'>, expre
 }
 
 export class PlaywrightAdapter implements Adapter {
-  readonly browser: Browser;
-  readonly browserType: string;
+  /** The user may give a wrapper that has only `newContext`. `guard` replaces it with the browser behind it. */
+  browser: Browser;
   readonly lent?: BrowserContext;
   readonly closed?: Promise<unknown>;
   engine!: Engine;
   /** Gives the guarded context its own `close` back. */
   unguard: (only?: object) => void = ignore;
+  /** What the user gave. It makes the contexts for the work and for `login`. */
+  readonly #given: Pick<Browser, 'newContext'>;
 
   constructor(browser: Browser | Lent, readonly options: Options, readonly timeoutMs: number) {
     [this.browser, this.lent] = browser instanceof Lent ? [browser.browser, browser.context] : [browser, undefined];
-    this.browserType = this.browser.browserType().name();
+    this.#given = this.browser;
     this.closed = this.lent && new Promise((resolve) => this.lent?.once('close', resolve));
+  }
+
+  get browserType(): string {
+    return (this.browser as Partial<Browser>).browserType?.().name() ?? 'chromium';
   }
 
   read = (context: BrowserContext) => readStorage({ context }, [], this.timeoutMs);
@@ -68,7 +75,10 @@ export class PlaywrightAdapter implements Adapter {
     return step('open a page', this.timeoutMs, context.newPage());
   }
 
-  connect(): Promise<Cdp> {
+  async connect(): Promise<Cdp> {
+    if (!(this.browser as Partial<Browser>).newBrowserCDPSession) {
+      throw invalid('`newContext` must return a context of Playwright, whose `browser()` gives its browser.');
+    }
     return bounded(this.browser.newBrowserCDPSession());
   }
 
@@ -84,7 +94,7 @@ export class PlaywrightAdapter implements Adapter {
   newContext(identity: Identity, storageState?: StorageState): Promise<BrowserContext> {
     const own = Object.entries(this.options.context ?? {}).filter(([, value]) => value !== undefined);
     const options = { serviceWorkers: 'block' as const, ...identity, ...Object.fromEntries(own), storageState };
-    return step('open a context', this.timeoutMs, this.browser.newContext(options));
+    return step('open a context', this.timeoutMs, this.#given.newContext(options));
   }
 
   observe(context: BrowserContext, requests: 'all' | 'documents'): Promise<void> {
@@ -94,6 +104,7 @@ export class PlaywrightAdapter implements Adapter {
 
   guard(context: BrowserContext): void {
     const { engine } = this;
+    this.browser = context.browser() ?? this.browser;
     const [add, clear] = [context.addCookies.bind(context), context.clearCookies.bind(context)];
     const close = context.close.bind(context);
     context.addCookies = (cookies) => engine.changeCookies(() => add(cookies));

@@ -16,7 +16,7 @@ from .block import Block
 from .https import Https
 from .lock import Lock, lock_settings
 from .options import UseOptions, check_callbacks, hosts_in
-from .playwright.adapter import Lent, PlaywrightAdapter
+from .playwright.adapter import Lent, PlaywrightAdapter, unwrap
 from .playwright.link import linked
 from .renewal import refresh
 from .runtime import Runtime, Task
@@ -53,10 +53,12 @@ class Sharing:
             with self._inside(name, sidecar, scope):
                 return await adapter.run(callback, tab)
 
+        given, browser = browser, await unwrap(self.runtime, browser, self.cluster.timeout)
         with self.runtime.using(browser):
             sidecar, handlers = started(browser, Https()), dict[str, Task](run=run)
             block = self._block(name, sidecar, handlers)
-            adapter = PlaywrightAdapter(self.runtime, browser, options, self.cluster.timeout, block)
+            adapter = PlaywrightAdapter(self.runtime, given, options, self.cluster.timeout, block)
+            adapter.unwrapped = None if browser is given else browser
             handlers |= {"step": adapter.step, "goto": adapter.goto}
             args |= {"browserType": browser.browser_type.name, "lent": lent and await adapter.borrow(lent)}
             async with linked(self.runtime, browser, sidecar) as link:

@@ -35,9 +35,24 @@ async def _stay_open(**_options: object) -> None:
     """Takes the place of the work's `context.close`."""
 
 
+async def unwrap(runtime: Runtime, browser: Any, timeout: float) -> Any:
+    """Playwright's own browser. A wrapper may have only `new_context`, so an empty context reveals its browser."""
+    if hasattr(browser, "_impl_obj"):
+        return browser
+    context = await runtime.bounded(lambda: runtime.call(browser.new_context), timeout)
+    found = getattr(context, "browser", None)
+    if hasattr(context, "close"):
+        await runtime.bounded(context.close, timeout)
+    if not hasattr(found, "_impl_obj"):
+        raise PSPError("`new_context` must return a context of Playwright, whose `browser` is its browser.")
+    return found
+
+
 class PlaywrightAdapter:
     def __init__(self, runtime: Runtime, browser: Any, options: UseOptions, timeout: float, block: Block) -> None:
         self.objects: dict[int, Any] = {}
+        self.unwrapped: Any = None
+        """The browser behind a wrapper. The engine sees the requests of no other."""
         self._runtime, self._browser, self._options, self._timeout = runtime, browser, options, timeout
         self._block = block
         self._closers: dict[int, Callable[..., object]] = {}
@@ -98,6 +113,8 @@ class PlaywrightAdapter:
 
     def _guard(self, handle: int) -> None:
         context = self.objects[handle]
+        if self.unwrapped and context.browser is not self.unwrapped:
+            raise PSPError("`new_context` has made contexts in several browsers: give `use` one of them.")
         context.add_cookies, context.clear_cookies = map(self._announced, (context.add_cookies, context.clear_cookies))
         context.close = self._runtime.expose(_stay_open)
         context.on("requestfailed", self._note_failure)
