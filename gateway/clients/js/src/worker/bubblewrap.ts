@@ -5,6 +5,7 @@ import { chownSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { SANDBOX_COMMAND } from './command.js';
 import type { Installation } from './installation.js';
+import { libraryPath } from './libraries.js';
 import { SOCKETS, SOCKET_FOLDER } from './messages.js';
 
 const NOBODY = 65_534;
@@ -64,6 +65,7 @@ export function spawnSandbox(installation: Installation, folder: string): ChildP
   const own = [folder, policies, ...SOCKETS.map((name) => join(folder, name))];
   if (isRoot) for (const path of own.toReversed()) chownSync(path, NOBODY, NOBODY);
   const prefix = isRoot ? reveal(bubblewrap, [bubblewrap, folder, ...mounts]) : [];
+  const libraries = libraryPath();
   const [command = '', ...words] = [
     ...prefix,
     bubblewrap, '--unshare-all', '--unshare-user', '--die-with-parent', '--new-session', '--cap-drop', 'ALL',
@@ -76,6 +78,7 @@ export function spawnSandbox(installation: Installation, folder: string): ChildP
     ...POLICY_FOLDERS.flatMap((path) => ['--ro-bind', policies, join(path, 'policies/managed/psp-edge.json')]),
     // Both are in memory, and have no size limit.
     '--remount-ro', '/dev', '--remount-ro', '/', '--chdir', '/',
+    ...(libraries ? ['--setenv', 'LD_LIBRARY_PATH', libraries] : []),
     process.execPath, ...NODE_FLAGS, program, SANDBOX_COMMAND, browser,
   ];
   return spawn(command, words, {

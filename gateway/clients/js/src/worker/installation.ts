@@ -1,4 +1,4 @@
-// Finds the files that a sandbox needs: Node.js, this package with its dependencies, Playwright and the browser.
+// Finds the files that a sandbox needs: Node.js and this package with their dependencies, Playwright and the browser.
 // Each is mounted by itself, because the folder around it may be a project with secrets.
 
 import { X509Certificate } from 'node:crypto';
@@ -9,6 +9,7 @@ import { findCommand, launchOptions } from '../cli/chromium.js';
 import { PSPError, invalid, members } from '../errors.js';
 import { newest } from '../playwright.js';
 import type { WorkerOptions } from './command.js';
+import { loadedLibraries } from './libraries.js';
 
 /** What all sandboxes of a worker are made of. Paths are the same inside and outside. */
 export interface Installation {
@@ -60,6 +61,7 @@ export function findInstallation(options: WorkerOptions): Installation {
   const root = __filename.endsWith('.cjs') ? undefined : join(__dirname, '../..');
   const paths = new Map([
     process.execPath,
+    ...loadedLibraries(),
     playwright,
     existsSync(join(dirname(browser), 'icudtl.dat')) ? dirname(browser) : browser,
     ...(root ? [join(root, 'dist'), join(root, 'package.json')] : [__filename]),

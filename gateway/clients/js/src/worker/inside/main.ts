@@ -64,6 +64,8 @@ function begin(purpose: Purpose, launcher: Launcher): (order: Order) => void {
 /** Runs until the lease ends or the worker is gone. */
 export async function serve(browser: string): Promise<void> {
   notify({ type: 'booted' });
+  // It is meant for Node.js, whose libraries may not fit the browser.
+  delete process.env.LD_LIBRARY_PATH;
   // If the machine runs out of memory, the kernel should kill a browser rather than the worker.
   await writeFile('/proc/self/oom_score_adj', '1000').catch(ignore);
   const [store, egress] = await Promise.all([bridge('store'), bridge('egress')]);
