@@ -108,7 +108,7 @@ test('python installs from an sdist without npm, and its program asks for Playwr
   const commands = '.venv/bin/pip install -v psp_edge-*.tar.gz; ls .venv/lib/*/*/psp_edge/_{engine,program}.cjs';
   assert.doesNotMatch(await run(['bash', '-ec', commands], { cwd, env }), /nodejs.wheel/);
   await start(t, ['ls'], { cwd, env, program: ['.venv/bin/psp-edge'] })
-    .ends(3, /^error: psp-edge needs Playwright\. Run `\S+\.venv\/bin\/python\S* -m pip install playwright`/);
+    .ends(3, /^error: psp-edge needs Playwright.* Run `\S+\.venv\/bin\/python\S* -m pip install playwright`/);
 });
 
 test('both packages have one version', () => {

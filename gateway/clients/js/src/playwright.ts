@@ -14,7 +14,8 @@ const PYTHON_COPY = process.env.PSP_EDGE_PLAYWRIGHT;
 const PYTHON = process.env.PSP_EDGE_PYTHON;
 
 /** The command that downloads Playwright's own Chromium. */
-export const INSTALL_CHROMIUM = `${PYTHON ? `${PYTHON} -m playwright` : 'npx --no playwright-core'} install chromium`;
+export const INSTALL_CHROMIUM =
+  `${PYTHON && PYTHON_COPY ? `${PYTHON} -m playwright` : 'npx --no playwright-core'} install chromium`;
 
 /** An installed copy of Playwright. */
 export interface Installed {
