@@ -23,6 +23,18 @@ run: ## Run a three-node region and a browser worker on this machine (NODES, POR
 	@.ci/build run $(if $(PSPD),"$(PSPD)")
 	@exec .ci/dev $(NODES) $(PORT) $(DATA)
 
+.PHONY: demo tools env
+demo: ## Show three agents that share one login, and how a plain file logs them out (needs no display; PSPD=path skips the build)
+	@.ci/setup $(if $(PSPD),,build) browser
+	@.ci/build run $(if $(PSPD),"$(PSPD)")
+	@exec .ci/demo
+
+tools: ## Install Node.js, Chromium and bubblewrap, for the guides and for hosted browsers
+	@.ci/setup worker
+
+env: ## Print the variables with which a shell finds those tools: eval "$(make -s env)"
+	@. .ci/env && export -p | grep -E '^export (PATH|CHROMIUM)='
+
 test: ## Run the tests of the merge check: Rust, browser, client packages, console, Helm chart, scripts (CRATE=gateway runs only that crate's)
 	@.ci/setup build test
 	@.ci/test $(if $(CRATE),crate $(CRATE))

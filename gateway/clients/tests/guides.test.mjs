@@ -12,7 +12,7 @@ import { after, before, test } from 'node:test';
 import { until } from '../../../chaos-tests/browser/cluster.mjs';
 import { PSP } from '../js/dist/index.js';
 import { DOCS, Reader } from './guides/reader.mjs';
-import { startShop } from './guides/shop.mjs';
+import { startShop } from '../demo/shop.mjs';
 import { startDisplay } from './program/person.mjs';
 import { startCluster } from './support/cluster.mjs';
 import { decide } from './support/home.mjs';
@@ -124,14 +124,14 @@ async function overwrite({ psp, keyFor }) {
 }
 
 guide('start/quickstart.md', { js: RARE, python: RARE }, async ({ reader, shop }) => {
-  await cp(join(DOCS, '../.ci/env'), join(reader.clone, '.ci/env'));
+  for (const file of ['Makefile', '.ci/env']) await cp(join(DOCS, '..', file), join(reader.clone, file));
   reader.cwd = reader.clone;
   await reader.write('.run/dev/dev.json', JSON.stringify({ api_key: reader.env.PSP_API_KEY }, null, 2));
-  Object.assign(reader.env, { PSP_ENDPOINT: '', PSP_API_KEY: '', SHOP_PASSWORD: '', REPOSITORY: '' });
+  Object.assign(reader.env, { PSP_ENDPOINT: '', PSP_API_KEY: '', SHOP_PASSWORD: '', REPOSITORY: '', MAKEFLAGS: '' });
   await reader.follow({
     'make run': skip,
-    '.ci/setup': skip,
-    'guides/shop.mjs': async (run, code) =>
+    'make tools': skip,
+    'demo/shop.mjs': async (run, code) =>
       assert.match(await run(`head -1 <(cd '${DOCS}/..' && ${code.trim()} 0)`), /practice shop is at/),
   });
   assert.equal(shop.counts.logins, 1);
