@@ -91,7 +91,7 @@ def redirect(addresses: dict[str, str], prefix: str) -> bytes:
     return f"""<!doctype html><meta charset="utf-8"><title>PSP Edge</title><a href="{targets[""]}">Continue</a>
 <script>
 const targets = {json.dumps(targets)};
-location.replace(targets[location.hash.slice(1)] ?? targets[""] + location.hash);
+location.replace(targets[location.hash.slice(1)] ?? targets[""].replace(/(#.*)?$/, (own) => location.hash || own));
 </script>
 """.encode()
 
@@ -100,8 +100,7 @@ def build(folder: Path) -> None:
     """Builds the site in `folder`/html."""
     staged, html = folder / "pages", folder / "html"
     shutil.rmtree(staged, ignore_errors=True)
-    moved = {pages.ROOT / "docs" / name for name in forwards.MOVED}
-    current = [file for file in pages.source_files(pages.ROOT) if file.suffix == ".md" and file not in moved]
+    current = [file for file in pages.source_files(pages.ROOT) if file.suffix == ".md"]
     for page in current:
         stage_page(page, staged)
     for asset in (MERMAID, HERE / "site.css", pages.ROOT / "gateway/console/public/icon.svg"):
@@ -116,8 +115,9 @@ def build(folder: Path) -> None:
     for page in current:
         write(html / page.relative_to(pages.ROOT) / "index.html", redirect({"": page.name}, "../"))
     for name, addresses in forwards.MOVED.items():
-        write(html / "docs" / name / "index.html", redirect(addresses, "../"))
-        write(html / "docs" / on_site(name), redirect(addresses, ""))
+        to_docs = "../" * name.count("/")
+        write(html / "docs" / name / "index.html", redirect(addresses, f"../{to_docs}"))
+        write(html / "docs" / on_site(name), redirect(addresses, to_docs))
 
 
 if __name__ == "__main__":

@@ -7,7 +7,6 @@ from collections.abc import Iterable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-import forwards
 import pages
 import reference_metrics
 import reference_python
@@ -47,7 +46,6 @@ def generated() -> dict[str, str]:
         "reference/psp-edge.md": text("gateway/clients/js/src/cli", [command_page()]),
         "reference/python.md": text("gateway/clients/python/src", reference_python.blocks()),
         "reference/metrics.md": text("each metrics.rs", reference_metrics.blocks()),
-        **{page: text("deploy/site/forwards.toml", forwards.blocks(page)) for page in forwards.MOVED},
     }
 
 

@@ -18,19 +18,37 @@ RELEASED = pages.ROOT / "node/tests/released"
 SHIPPED = ["deploy", "gateway", "node", "raft", "storage", ":!*/tests/*", ":!*/test_*", ":!*/page.rs", ":!deploy/build"]
 
 
-def test_every_address_that_a_release_prints_still_works() -> None:
+@pytest.fixture
+def installed(tmp_path: Path) -> Path:
+    """A folder with the manual as the tarball and the Debian package install it."""
+    subprocess.check_call(["deploy/site/manual", tmp_path], cwd=pages.ROOT)
+    return tmp_path
+
+
+def test_every_address_that_a_release_prints_still_works(installed: Path) -> None:
     commits = (RELEASED / "commits").read_text().split()
     lines = subprocess.check_output(["git", "grep", "-hIF", "docs/", *commits, "--", *SHIPPED], cwd=pages.ROOT)
     printed = set(links.NAMED_PATH.findall(re.sub(r"(?m)^\s*//.*", "", lines.decode())))
     assert "docs/operations.md#full-disk" in printed
-    broken = sorted(address for address in printed if links.fault(pages.ROOT, pages.ROOT / "README.md", address))
+    broken = sorted(address for address in printed if links.fault(installed, installed / "README.md", address))
     assert not broken, 'add a moved page to forwards.toml, or keep a renamed anchor with <a id="..."></a>'
+
+
+def test_each_moved_page_leads_to_its_new_place(installed: Path) -> None:
+    for name, addresses in forwards.MOVED.items():
+        assert not (pages.ROOT / "docs" / name).exists(), f"the forward would replace docs/{name}"
+        page = installed / "docs" / name
+        tokens = links.parsed(page)
+        assert pages.anchors(tokens) >= addresses.keys() - {""}
+        targets = [pages.resolve(page, link.address) for link in pages.links(tokens)]
+        assert targets == [pages.resolve(installed / "docs/README.md", address) for address in addresses.values()]
+        assert [link.address for link in pages.links(tokens) if links.fault(installed, page, link.address)] == []
 
 
 def test_the_contents_list_every_page() -> None:
     docs = pages.ROOT / "docs"
     listed = {page for section in pages.navigation(pages.ROOT).values() for page in section.values()}
-    assert set(docs.rglob("*.md")) - listed - {docs / name for name in ["README.md", *forwards.MOVED]} == set()
+    assert set(docs.rglob("*.md")) - listed == {docs / "README.md"}
 
 
 def test_only_broken_links_are_reported(tmp_path: Path) -> None:
