@@ -137,6 +137,8 @@ function* help(command) {
   }).outputHelp();
   const heading = command.parent?.parent ? `### ${command.parent.name()}` : '##';
   yield command.parent ? `${heading} ${command.name()}` : COMMAND;
+  // Every command has --help, so the page lists it only for the program.
+  if (command.parent) text = text.replace(/^ +-h, --help .*\n/m, '').replace(/\nOptions:\n(?=\n|$)/, '');
   yield fenced('text', text);
   const visible = command.createHelp().visibleCommands(command);
   for (const child of command.commands.filter((it) => visible.includes(it))) yield* help(child);

@@ -1,6 +1,8 @@
 """Writes the Python package's reference from its signatures and docstrings, without importing it."""
 
+import re
 from collections.abc import Iterator
+from typing import Any
 
 import griffe
 
@@ -62,8 +64,28 @@ def description(item: griffe.Object) -> Iterator[str]:
             yield "\n".join(bullet(getattr(it, "name", "") or it.annotation, it.description) for it in section.value)
 
 
-def class_blocks(item: griffe.Class) -> Iterator[str]:
-    """Describes a class, with the members that it inherits from private classes."""
+def repeats(method: griffe.Function, twin: griffe.Class) -> bool:
+    """Whether a synchronous class has this method with the same description, parameter names and defaults."""
+
+    def documented(function: griffe.Function) -> list[str]:
+        return [*description(function), *(f"{it.name}={it.default}" for it in function.parameters)]
+
+    other = next((it.members[method.name] for it in [twin, *twin.mro()] if method.name in it.members), None)
+    return isinstance(other, griffe.Function) and documented(other) == documented(method)
+
+
+def async_keyword(method: griffe.Function) -> str:
+    """Returns what a caller writes before a method of an asynchronous class."""
+    if "ContextManager" in str(method.returns):
+        return "async with"
+    return "async for" if re.match("Async(Iterator|Generator)", str(method.returns)) else "await"
+
+
+def class_blocks(item: griffe.Class, twin: griffe.Class | None) -> Iterator[str]:
+    """Describes a class, with the members that it inherits from private classes.
+
+    Methods that repeat those of its synchronous `twin` are only linked.
+    """
     hidden = [base for base in item.mro() if base.name not in item.package.members]
     if bases := [f"`{base}`" for base in item.bases if str(base).split("[")[0] not in {it.name for it in hidden}]:
         yield f"Extends {', '.join(bases)}."
@@ -77,8 +99,17 @@ def class_blocks(item: griffe.Class) -> Iterator[str]:
         for it in public
         if isinstance(it, griffe.Attribute)
     )
-    for method in sorted(public, key=lambda member: member.name):
-        if isinstance(method, griffe.Function):
+    methods = sorted((it for it in public if isinstance(it, griffe.Function)), key=lambda method: method.name)
+    repeated = [method for method in methods if twin and repeats(method, twin)]
+    if twin and repeated:
+        yield f"These methods are the asynchronous forms of those of `{twin.name}`:"
+        by_keyword: dict[str, list[str]] = {}
+        for method in repeated:
+            link = f"[`{method.name}`](#{pages.slug(twin.name + method.name)})"
+            by_keyword.setdefault(async_keyword(method), []).append(link)
+        yield "\n".join(f"- With `{keyword}`: {', '.join(names)}" for keyword, names in by_keyword.items())
+    for method in methods:
+        if method not in repeated:
             yield f"### {item.name}.{method.name}"
             yield signature(method, method.name)
             yield from description(method)
@@ -87,13 +118,17 @@ def class_blocks(item: griffe.Class) -> Iterator[str]:
 def blocks() -> Iterator[str]:
     """Lists the page's paragraphs: the clients first, then the other names alphabetically."""
     package = griffe.load("psp_edge", search_paths=[pages.ROOT / "gateway/clients/python/src"], allow_inspection=False)
+
+    def exported(name: str) -> Any:
+        return package[name].final_target if package[name].is_alias else package[name]
+
     yield INTRODUCTION
     for name in dict.fromkeys(["PSP", "AsyncPSP", *sorted(map(str, package.exports or []))]):
-        item = package[name].final_target if package[name].is_alias else package[name]
+        item = exported(name)
         yield f"## {name}"
         yield from description(item)
         if isinstance(item, griffe.Class):
-            yield from class_blocks(item)
+            yield from class_blocks(item, exported(name.removeprefix("Async")) if name.startswith("Async") else None)
         elif isinstance(item, griffe.Function):
             yield signature(item, name)
         else:
