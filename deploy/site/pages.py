@@ -88,5 +88,6 @@ def navigation(root: Path) -> dict[str, dict[str, Path]]:
     sections: dict[str, dict[str, Path]] = {}
     for section in contents.read_text().split("\n## ")[1:]:
         entries = re.findall(r"^- \[(.+?)\]\((.+?\.md)\)", section, re.MULTILINE)
-        sections[section.split("\n")[0]] = {title: (contents.parent / path).resolve() for title, path in entries}
+        if entries:
+            sections[section.split("\n")[0]] = {title: (contents.parent / path).resolve() for title, path in entries}
     return sections
