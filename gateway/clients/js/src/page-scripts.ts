@@ -2,7 +2,7 @@
 
 /**
  * Mirrors a tab's sessionStorage in localStorage, the only store that a new tab can read before the page's first script
- * and that a closing tab can still write. docs/design/engine.md has the rules.
+ * and that a closing tab can still write. docs/design/sharing.md has the rules.
  */
 export const MIRROR = `(everywhere) => {
   const [MARK, PREFIX, SYNC] = ['psp-edge:session', 'psp-edge:session:', Symbol.for('psp-edge.sync')];

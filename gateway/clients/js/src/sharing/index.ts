@@ -1,4 +1,4 @@
-// Joins the parts of `use`, `lease`, `lock`, `refresh` and `report` for one client. docs/design/engine.md lists them.
+// Joins the parts of `use`, `lease`, `lock`, `refresh` and `report` for one client. docs/design/sharing.md explains them.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { SaveOptions, StorageState } from '../types.js';
