@@ -16,10 +16,11 @@ const refused = (status, code) => ({ status, headers: { 'Retry-After': '0' }, bo
 
 /** A server that gives these answers in turn, and then repeats the last. `list` is its `PSP-Endpoints`. */
 async function node(t, ...answers) {
-  const self = { requests: [], probes: [], list: '', readiness: OK };
+  const self = { requests: [], probes: [], times: [], list: '', readiness: OK };
   const server = createServer((request, response) => {
     const isProbe = request.url === '/readyz';
     const count = (isProbe ? self.probes : self.requests).push(request.resume().headers);
+    if (!isProbe) self.times.push(performance.now());
     const answer = isProbe ? self.readiness : answers[Math.min(count, answers.length) - 1];
     const listed = request.headers['psp-discover'] && self.list && { 'PSP-Endpoints': self.list };
     let timer = setTimeout(() => {
@@ -92,6 +93,12 @@ describe('addresses', { concurrency: true, timeout: 14_000 }, () => {
     const events = client(await nodesWith(t, HANG, stream)).watch('shop');
     assert.deepEqual((await events.next()).value, { type: 'deleted' });
     await events.return();
+  });
+
+  test('the client waits as long as Retry-After says', async (t) => {
+    const only = await node(t, { ...refused(503, 'unavailable'), headers: { 'Retry-After': '1' } }, OK);
+    await client([only]).load('shop');
+    assert.ok(only.times[1] - only.times[0] > 900);
   });
 
   test('a call outlasts an outage, unless its attempts are limited', async (t) => {

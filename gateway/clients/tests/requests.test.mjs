@@ -21,7 +21,7 @@ async function node(t, ...answers) {
   const requests = [];
   const server = createServer(async (request, response) => {
     const { method, url, headers } = request;
-    const count = requests.push({ method, url, headers, body: await text(request), at: performance.now() });
+    const count = requests.push({ method, url, headers, body: await text(request) });
     const answer = answers[Math.min(count, answers.length) - 1];
     if (answer === 'reset') request.socket.destroy();
     else if (answer === 'cut') response.writeHead(200, ETAG).write('{"cook', () => request.socket.destroy());
@@ -253,12 +253,6 @@ test('attempts end, and the error says whether the write may have been applied',
   assert.match(unknown.stack, /may have been applied/);
   const down = await failure(client([await deadNode(t)], { attempts: 2 }).save('shop', STATE));
   assert.deepEqual([down.code, down.outcomeUnknown], ['unreachable', false]);
-});
-
-test('the client waits as long as Retry-After says', async (t) => {
-  const only = await node(t, refused(503, 'unavailable', '1'), FOUND);
-  await client([only]).load('shop');
-  assert.ok(only.requests[1].at - only.requests[0].at > 900);
 });
 
 test('warnings are returned, and printed unless the user takes them', async (t) => {

@@ -140,10 +140,11 @@ test('agents that refresh together get one response, without a stale lifetime, u
   const { serve } = site;
   site.serve = (request) => ({ json: { ...serve(request).json, expires_in: 60 } });
   await use((soon) => use(async (late) => {
+    t.mock.timers.enable({ apis: ['Date'], now: Date.now() });
     await use(refresh);
-    t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 5_000 });
+    t.mock.timers.tick(5_000);
     const { json: { expires_in: seconds } } = await soon.refresh();
-    assert.deepEqual([soon.events, site.rotations, seconds >= 50 && seconds <= 55], [['replay'], 1, true]);
+    assert.deepEqual([soon.events, site.rotations, seconds], [['replay'], 1, 55]);
     t.mock.timers.tick(6_000);
     assert.deepEqual([(await late.refresh()).json.expires_in, late.events, site.rotations], [60, [], 2]);
   }));

@@ -74,6 +74,12 @@ def test_a_watch_passes_a_silent_address_and_stays_on_a_quiet_stream(node: MakeN
     assert (len(quiet.requests), time.monotonic() - start < 30) == (2, True)
 
 
+def test_the_client_waits_as_long_as_retry_after_says(client: MakeClient, node: MakeNode) -> None:
+    only = node(refused(503, "unavailable", "1"), FOUND)
+    client(only).load("shop")
+    assert only.requests[1].at - only.requests[0].at > 0.9
+
+
 def test_a_call_outlasts_an_outage_but_not_forever(
     client: MakeClient, node: MakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:

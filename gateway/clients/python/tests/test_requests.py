@@ -254,12 +254,6 @@ def test_attempts_end_and_say_whether_the_write_may_have_been_applied(client: Ma
     assert (down.code, down.outcome_unknown) == ("unreachable", False)
 
 
-def test_the_client_waits_as_long_as_retry_after_says(client: MakeClient, node: MakeNode) -> None:
-    only = node(refused(503, "unavailable", "1"), FOUND)
-    client(only).load("shop")
-    assert only.requests[1].at - only.requests[0].at > 0.9
-
-
 def test_warnings_are_returned_and_shown_unless_the_user_takes_them(client: MakeClient, node: MakeNode) -> None:
     only = node(Reply(201, {"id": "id", "warnings": ["One cookie was removed"]}, {"ETag": ETAG}))
     with pytest.warns(PSPWarning, match="One cookie was removed"):

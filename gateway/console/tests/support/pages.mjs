@@ -17,8 +17,9 @@ export async function* eachPage(page, starts = ['/console']) {
   };
   starts.forEach(add);
   for (const [name, address] of found) {
+    await navigate(page, address);
     // Loading each address as a bookmark takes much longer.
-    await (process.env.RARE ? visit : navigate)(page, address);
+    if (process.env.RARE) await visit(page, address);
     (await page.locator('a[href^="/console"]').evaluateAll((links) => links.map((link) => link.href))).forEach(add);
     yield name;
   }

@@ -63,8 +63,8 @@ export const storedValue = async (api) => (await api('GET', '/sessions/@shop')).
 
 const metricsOf = async ({ admin }) => (await fetch(`${admin}/metrics`)).text();
 
-/** Starts three nodes for the tests of a file, on 10 March 2041. Each request goes to the next node. */
-export async function setUpService(options = []) {
+/** Starts `nodeCount` nodes for the tests of a file, on 10 March 2041. Each request goes to the next node. */
+export async function setUpService(options = [], nodeCount = 3) {
   const folder = mkdtempSync(join(tmpdir(), 'console-service-'));
   const clock = createClock(Date.parse('2041-03-10T12:00Z'));
   const smtp = await startSmtp({ folder });
@@ -73,7 +73,7 @@ export async function setUpService(options = []) {
   after(stripe.stop);
   const own = ['accounts.interval=500ms', 'accounts.trusted_proxies=["127.0.0.1"]', 'webhooks.allow=["127.0.0.1"]'];
   const args = (more = []) => [...smtp.settings, ...stripe.settings, ...own, ...more].map((text) => `--set=${text}`);
-  const site = await startSite(3, [...options, ...args()], { ...smtp.env, ...clock.env() });
+  const site = await startSite(nodeCount, [...options, ...args()], { ...smtp.env, ...clock.env() });
   after(() => site.stop());
   after(() => rmSync(folder, { recursive: true }));
   stripe.sendEventsTo([site.url]);
