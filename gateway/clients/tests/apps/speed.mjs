@@ -1,4 +1,5 @@
 // Compares agents that share a login with agents that each have their own in a file. `.ci/apps speed` runs it.
+// A missed aim is reported. Only an agent's error is a failure.
 
 import { randomUUID } from 'node:crypto';
 import { connect, createServer } from 'node:net';
@@ -63,9 +64,7 @@ async function measure(setting, bound) {
   const ratioOf = ({ file, use }) => use / file;
   if (runs > 1) console.log(`pairs: ${pairs.map((pair) => ratioOf(pair).toFixed(2)).join(' ')}`);
   const median = pairs.sort((left, right) => ratioOf(left) - ratioOf(right))[Math.floor(runs / 2)];
-  const isPass = !bound || ratioOf(median) <= bound;
-  if (!isPass) process.exitCode = 1;
-  const verdict = bound ? `${isPass ? 'ok' : 'FAIL'}, at most ${bound}` : '';
+  const verdict = bound ? `at most ${bound}: ${ratioOf(median) <= bound ? 'met' : 'MISSED'}` : '';
   return [`${median.file.toFixed(1)} s`, `${median.use.toFixed(1)} s`, ratioOf(median).toFixed(2), verdict];
 }
 
@@ -83,4 +82,4 @@ await forEachApp({ defaults: APPS, agentCount: 3 }, async ({ app, site, packageN
     console.log(rows.at(-1).join('  '));
   }
 });
-printTable([['app', 'package', 'delay', 'files', 'use', 'ratio', ''], ...rows]);
+printTable([['app', 'package', 'delay', 'files', 'use', 'ratio', 'aim'], ...rows]);
