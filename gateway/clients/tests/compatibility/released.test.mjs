@@ -2,6 +2,7 @@
 // Pages and packages come from the repository's history.
 
 import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, readFile, readdir, rm, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -16,24 +17,32 @@ import { MODES, startRotatingSite } from '../support/rotating-site.mjs';
 import { startSite } from '../support/site.mjs';
 import { runSnippet, snippetsOf } from '../support/snippets.mjs';
 
-/** `prints` is the output of the script in the release's README. */
+/** `prints` is the output of the script in the release's README, and `shop` the practice shop that it visits. */
 const RELEASES = [
   { version: '0.9.0', commit: 'b446105c', prints: 'logged in again' },
   { version: '0.10.0', commit: '3ace29de', prints: "[ 'logged in', 'logged in', 'logged in' ]" },
+  {
+    version: '0.11.0',
+    commit: '4fa7e811',
+    prints: "[ '3 orders', '3 orders', '3 orders' ]",
+    shop: 'gateway/clients/tests/guides/shop.mjs',
+  },
 ];
 const TOOLS = ['playwright', 'playwright-core', 'puppeteer-core', 'selenium-webdriver', '@browserbasehq'];
 /** The examples of each page that has run, with their packages. Most pages are the same in several releases. */
 const covered = new Set();
 
-/** Unpacks a release into `tree`, and builds its npm package. */
-async function unpack(commit, tree) {
-  const paths = ['README.md', 'docs/tools', 'gateway/clients/js', 'gateway/clients/python'];
+/** Unpacks a release into `tree`, and builds its packages. */
+async function unpack({ commit, shop }, tree) {
+  const paths = ['README.md', 'docs/tools', 'gateway/clients/js', 'gateway/clients/python'].concat(shop ?? []);
   await run(['git', 'archive', '--output', join(tree, 'tree.tar'), commit, ...paths], { cwd: join(CLIENTS, '../..') })
     .catch(({ message }) => assert.fail(`${message}In a shallow clone, run \`git fetch --unshallow\` first.`));
   await run(['tar', '-xf', 'tree.tar'], { cwd: tree });
   const cwd = join(tree, 'gateway/clients/js');
   await run(['npm', 'ci', '--ignore-scripts'], { cwd });
   await run(['node_modules/.bin/tsc', '--noCheck'], { cwd });
+  // From 0.11.0 on, the Python package carries the npm package's engine.
+  if (existsSync(join(cwd, 'bundle.mjs'))) await run(['node', 'bundle.mjs'], { cwd });
 }
 
 /** Makes a project with the tools, the npm package in `clients`, and an extension's export of the site's cookies. */
@@ -46,6 +55,18 @@ async function makeProject(tree, clients, site) {
   const cookies = [{ ...common, name: 'login', value: site.secret }, { ...common, name: 'theme', value: 'dark' }];
   await writeFile(join(cwd, 'cookies.json'), JSON.stringify(cookies));
   return cwd;
+}
+
+/** Starts a release's practice shop, and saves a login whose access token has expired as `shop`. */
+async function startShopWithLogin(t, path, { PSP_ENDPOINT: endpoint, PSP_API_KEY: apiKey }) {
+  const shop = await (await import(pathToFileURL(path))).startShop();
+  t.after(shop.stop);
+  const response = await fetch(`${shop.url}/api/login`, { method: 'POST', body: '{"password": "sesame"}' });
+  const tokens = await response.json();
+  const localStorage = ['access_token', 'refresh_token'].map((name) => ({ name, value: tokens[name] }));
+  await new PSP({ endpoint, apiKey }).save('shop', { cookies: [], origins: [{ origin: shop.url, localStorage }] });
+  shop.expire();
+  return shop;
 }
 
 async function runPage(snippets, settings) {
@@ -80,11 +101,12 @@ async function shareWith(t, tree, { PSP_ENDPOINT: endpoint, PSP_API_KEY: apiKey 
 
 // FIRST_PORT gives all clusters the same ports.
 describe('the examples', { concurrency: process.env.FIRST_PORT ? 1 : 2 }, () => {
-  for (const { version, commit, prints } of RELEASES) {
+  for (const release of RELEASES) {
+    const { version, prints } = release;
     test(`of ${version}`, async (t) => {
       const tree = await mkdtemp(join(tmpdir(), 'clients-released-'));
       t.after(() => rm(tree, { recursive: true, force: true }));
-      await unpack(commit, tree);
+      await unpack(release, tree);
       const cluster = await startCluster(1);
       t.after(cluster.stop);
       const site = await startSite();
@@ -99,11 +121,13 @@ describe('the examples', { concurrency: process.env.FIRST_PORT ? 1 : 2 }, () => 
       for (const [whose, clients] of [["today's", CLIENTS], ['its own', join(tree, 'gateway/clients')]]) {
         const cwd = await makeProject(tree, clients, site);
         const env = { ...cluster.env, PYTHONPATH: join(clients, 'python/src') };
-        await t.test(`README.md with ${whose} packages`, async () => {
+        await t.test(`README.md with ${whose} packages`, async (own) => {
+          const shop = release.shop && await startShopWithLogin(own, join(tree, release.shop), cluster.env);
           const [, script] = (await readFile(join(tree, 'README.md'), 'utf8')).match(/^```js\n(.*?)^```$/ms);
-          await writeFile(join(cwd, 'login.mjs'), script);
+          await writeFile(join(cwd, 'login.mjs'), shop ? script.replaceAll('http://127.0.0.1:8700', shop.url) : script);
           const output = await run(['node', 'login.mjs'], { cwd, env });
           assert.ok(output.includes(prints), output);
+          if (shop) assert.equal(shop.counts.reuses, 0);
         });
         for (const page of pages) {
           const snippets = snippetsOf(join(tree, page)).filter(({ shows }) => shows !== 'installs');
