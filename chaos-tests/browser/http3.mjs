@@ -1,6 +1,6 @@
 // A real browser speaks HTTP/3 with the gateway, and does with it all that a client may.
 //
-//   node http3.mjs PATH-OF-PSPD
+//   PSPD=PROGRAM node http3.mjs
 //
 // Chromium is told to reach the gateway over QUIC only; a page of the gateway's own origin then calls each endpoint of the API with `fetch`. Each
 // answer is as it should be, and came over HTTP/3, as the browser itself says. WebSocket is not carried over HTTP/3 by any browser:
@@ -12,10 +12,8 @@ import { createHash, X509Certificate } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { chromium } from 'playwright-core';
-import { cleanup, executablePath, main, say, startCluster, temporaryFolder } from './cluster.mjs';
-
-const pspd = process.argv[2];
-assert.ok(pspd, 'usage: node http3.mjs PATH-OF-PSPD');
+import { startCluster } from '../../gateway/clients/tests/support/cluster.mjs';
+import { cleanup, executablePath, main, say, temporaryFolder } from './cluster.mjs';
 
 /** A certificate for this machine, and the hash by which Chromium is told to trust it. */
 async function certificate() {
@@ -62,7 +60,8 @@ function watch({ url, id }) {
 
 async function run() {
   const { cert, key: secret, hash } = await certificate();
-  const cluster = await startCluster(pspd, '--set', `secrets.tls_certificate=${cert}`, '--set', `secrets.tls_key=${secret}`);
+  const cluster = await startCluster(3, { args: ['--set', `secrets.tls_certificate=${cert}`, '--set', `secrets.tls_key=${secret}`] });
+  cleanup.push(cluster.stop);
   const { host } = new URL(cluster.nodes[0].http);
   const args = ['--no-sandbox', '--disable-dev-shm-usage', '--enable-quic', `--origin-to-force-quic-on=${host}`, `--ignore-certificate-errors-spki-list=${hash}`];
   const browser = await chromium.launch({ executablePath, args });
@@ -71,7 +70,7 @@ async function run() {
   await page.goto(`https://${host}/`);
   say(`Chromium ${browser.version()} is at https://${host}/`);
 
-  const key = cluster.api_key;
+  const key = cluster.apiKey;
   let count = 0;
   const ask = async (method, path, status, more = {}) => {
     const answer = await page.evaluate(call, { method, path, key, ...more });

@@ -1,6 +1,6 @@
 // A real browser's login survives the loss of a node.
 //
-//   node login_survives.mjs PATH-OF-PSPD
+//   PSPD=PROGRAM node login_survives.mjs
 //
 // Chromium logs in to a small site that keeps the login in a cookie, in localStorage and in IndexedDB. Its
 // storageState is stored through node 0 of a fresh three-node cluster; the leader of the session's shard is killed
@@ -12,10 +12,8 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { chromium } from 'playwright-core';
-import { cleanup, executablePath, main, say, startCluster, until } from './cluster.mjs';
-
-const pspd = process.argv[2];
-assert.ok(pspd, 'usage: node login_survives.mjs PATH-OF-PSPD');
+import { startCluster } from '../../gateway/clients/tests/support/cluster.mjs';
+import { cleanup, executablePath, main, say, until } from './cluster.mjs';
 
 const PAGE = `<!doctype html><title>site</title><h1 id="who">...</h1><script>
 const open = () => new Promise((resolve, reject) => {
@@ -115,9 +113,10 @@ async function leaderOf(cluster, id) {
 async function run() {
   const site = await startSite();
   cleanup.push(() => site.server.close());
-  const cluster = await startCluster(pspd);
+  const cluster = await startCluster(3);
+  cleanup.push(cluster.stop);
   say(`cluster of ${cluster.nodes.length} nodes is ready`);
-  const headers = { Authorization: `Bearer ${cluster.api_key}`, 'Content-Type': 'application/json' };
+  const headers = { Authorization: `Bearer ${cluster.apiKey}`, 'Content-Type': 'application/json' };
   const sessions = (node) => `${node.http}/api/v2/sessions`;
 
   const first = await browse(site.url);

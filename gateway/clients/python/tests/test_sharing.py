@@ -25,6 +25,7 @@ from playwright.async_api import Browser as AsyncBrowser
 from playwright.async_api import async_playwright
 from playwright.sync_api import Browser, Error, Page, Route, sync_playwright
 from shop import HTTP, Shop, until
+from support import started
 
 from psp_edge import PSP, AsyncPSP, NotLoggedInError, PSPError, PSPWarning, Reported
 
@@ -35,23 +36,17 @@ pytestmark = [
 TESTS = Path(__file__).resolve().parent
 SUPPORT = TESTS.parents[1] / "tests/support"
 CHROMIUM = SUPPORT / "chromium"
-CLUSTER = """import('./cluster.mjs').then(async ({ startCluster }) => {
-  const { env, stop } = await startCluster(1);
-  console.log(JSON.stringify(env));
-  process.stdin.on('end', stop).resume();
-});"""
 MakeShop = Callable[[str], Shop]
 
 
 @pytest.fixture(scope="module", autouse=True)
 def cluster() -> Iterator[None]:
-    node = subprocess.Popen(["node", "-e", CLUSTER], cwd=SUPPORT, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-    with node, pytest.MonkeyPatch.context() as patch:
-        assert node.stdout
-        for name, value in json.loads(node.stdout.readline()).items():
-            patch.setenv(name, value)
-        patch.setenv("REAL_CHROMIUM", os.getenv("CHROMIUM") or shutil.which("chromium") or "chromium")
-        yield
+    for running in started("cluster", "startCluster(1)"):
+        with pytest.MonkeyPatch.context() as patch:
+            for name, value in running["env"].items():
+                patch.setenv(name, value)
+            patch.setenv("REAL_CHROMIUM", os.getenv("CHROMIUM") or shutil.which("chromium") or "chromium")
+            yield
 
 
 @pytest.fixture

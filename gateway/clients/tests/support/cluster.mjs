@@ -71,7 +71,7 @@ export async function startCluster(count, settings = {}) {
     await dev.end();
     await rm(folder, { recursive: true, force: true });
   };
-  const { nodes, keys } = dev;
+  const { nodes, keys, api_key: apiKey } = dev;
   const env = { PSP_ENDPOINT: nodes.map((node) => node.http).join(','), PSP_API_KEY: keys.enterprise };
-  return { nodes, keys, env, folder, restart, stop };
+  return { nodes, keys, apiKey, env, folder, restart, stop };
 }
