@@ -142,7 +142,7 @@ test('the server detects the form of data, and each form replaces the login', as
   }
 });
 
-test('the Python package does the same', { skip: !process.env.RARE && 'part of `make full`' }, async () => {
+test('the Python package does the same', { skip: !process.env.RARE && 'needs RARE=1' }, async () => {
   const env = { ...cluster.env, SHOP: shop.url, OTHER: other.url };
   await run(['pytest', '--quiet', '-p', 'no:cacheprovider', 'in_use.py'], { cwd: join(CLIENTS, 'tests'), env });
 });

@@ -9,7 +9,7 @@ import { PSP } from '../js/dist/index.js';
 import { startCluster } from './support/cluster.mjs';
 import { command, contentsOf, folderWith, proxyFor, stateWith } from './support/commands.mjs';
 
-const RARE = { skip: !process.env.RARE && 'part of `make full`', timeout: 180_000 };
+const RARE = { skip: !process.env.RARE && 'needs RARE=1', timeout: 180_000 };
 
 let cluster, psp;
 before(async () => {

@@ -12,7 +12,7 @@ import { startCluster } from './support/cluster.mjs';
 import { newHome } from './support/home.mjs';
 import { run } from './support/programs.mjs';
 
-const RARE = { skip: !process.env.RARE && 'part of `make full`' };
+const RARE = { skip: !process.env.RARE && 'needs RARE=1' };
 const UNZIP = `import glob, zipfile
 for path in glob.glob("*.zip") + glob.glob("test-results/*/*.zip"):
     zipfile.ZipFile(path).extractall("test-results/unzipped/" + path)`;

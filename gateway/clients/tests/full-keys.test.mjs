@@ -9,7 +9,7 @@ import { promisify } from 'node:util';
 import { PSP } from '../js/dist/index.js';
 import { startCluster } from './support/cluster.mjs';
 
-const RARE = { skip: !process.env.RARE && 'part of `make full`', timeout: 300_000 };
+const RARE = { skip: !process.env.RARE && 'needs RARE=1', timeout: 300_000 };
 const MAX_KEYS = 10_000;
 const WRITERS = 32;
 

@@ -13,7 +13,7 @@ import { startCluster } from './support/cluster.mjs';
 import './support/programs.mjs';
 import { CODE, PASSWORD, USER, rowAt, startTwoFactorSite } from './support/two-factor-site.mjs';
 
-const RARE = { skip: !process.env.RARE && 'part of `make full`' };
+const RARE = { skip: !process.env.RARE && 'needs RARE=1' };
 const viewport = { width: 400, height: 400 };
 const site = await startTwoFactorSite();
 const { browser, close } = await startPrivate(launchOptions({ headless: true }));

@@ -8,7 +8,7 @@ import { until } from '../../../chaos-tests/browser/cluster.mjs';
 import { startCluster } from './support/cluster.mjs';
 import { command, contentsOf, folderWith, stateWith } from './support/commands.mjs';
 
-const RARE = { skip: !process.env.RARE && 'part of `make full`', timeout: 1_800_000 };
+const RARE = { skip: !process.env.RARE && 'needs RARE=1', timeout: 1_800_000 };
 const COUNT = 10_000;
 
 for (const [program, other] of [['psp-edge', 'pspd'], ['pspd', 'psp-edge']]) {

@@ -10,7 +10,7 @@ import { RUNNERS, runSuite, withKey } from './fixtures/runners.mjs';
 import { cookieAt, startSite } from './fixtures/site.mjs';
 import { startCluster } from './support/cluster.mjs';
 
-const RARE = { skip: !process.env.RARE && 'part of `make full`' };
+const RARE = { skip: !process.env.RARE && 'needs RARE=1' };
 const NOW = { lock: { waitSeconds: 0 } };
 let cluster, site, psp, browser;
 

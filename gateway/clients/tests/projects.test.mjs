@@ -45,7 +45,7 @@ psp.save('bundle', 'sid=ada', { url: process.env.SITE }).then(async () => {
   console.log((await psp.load('bundle')).cookies[0].value, jar.cookies(process.env.SITE)[0].value);
 });`;
 
-describe('in a project', { skip: !process.env.RARE && 'part of `make full`' }, () => {
+describe('in a project', { skip: !process.env.RARE && 'needs RARE=1' }, () => {
   let cluster, site, folder, archive;
   before(async () => {
     [cluster, site] = [await startCluster(1), await startSite()];

@@ -22,7 +22,7 @@ import { startPages } from './support/pages.mjs';
 import { CLIENTS } from './support/programs.mjs';
 import { startRotatingSite } from './support/rotating-site.mjs';
 
-describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' }, () => {
+describe('with a browser', { skip: !process.env.RARE && 'needs RARE=1' }, () => {
   let cluster, browser;
   before(async () => {
     cluster = await startCluster(1);

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { storage } from './sharing/scripted.mjs';
 import { client, cluster, loggedIn } from './sharing/scripted-logins.mjs';
 
-const RARE = { skip: !process.env.RARE && 'part of `make full`' };
+const RARE = { skip: !process.env.RARE && 'needs RARE=1' };
 const DAYS = 32;
 
 async function setCap(spendingCapMicroDollars) {

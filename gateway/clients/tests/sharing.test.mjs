@@ -17,7 +17,7 @@ import { startCluster } from './support/cluster.mjs';
 import { CLIENTS, run } from './support/programs.mjs';
 import { MODES, startRotatingSite } from './support/rotating-site.mjs';
 
-const RARE = { skip: !process.env.RARE && 'part of `make full`' };
+const RARE = { skip: !process.env.RARE && 'needs RARE=1' };
 const warnings = [];
 const unverified = [];
 let cluster, browser, psp;

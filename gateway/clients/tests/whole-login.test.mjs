@@ -15,7 +15,7 @@ import { startCluster } from './support/cluster.mjs';
 import { CLIENTS, run } from './support/programs.mjs';
 import { startRotatingSite } from './support/rotating-site.mjs';
 
-const RARE = { skip: !process.env.RARE && 'part of `make full`' };
+const RARE = { skip: !process.env.RARE && 'needs RARE=1' };
 const executablePath = process.env.CHROMIUM;
 const ADA = { userAgent: 'Ada/1', locale: 'de-CH', timezoneId: 'Asia/Tokyo', viewport: { width: 900, height: 500 } };
 const IDENTITY = `({ userAgent: navigator.userAgent, locale: navigator.language,

@@ -187,7 +187,7 @@ test('loads and saves finish while mails hang', async (t) => {
   const waiting = [0, 1, 2, 3, 4, 5].map((index) => askForMail(`hung${index}@example.com`));
   await until('the mails hang', () => smtp.hanging() === 6);
   assert.equal(await Promise.race([saveAndLoad(acme.api).then(() => 'saved'), ...waiting]), 'saved');
-  // Only `make full` waits for the nodes' own timeout.
+  // Only RARE=1 waits for the nodes' own timeout.
   if (RARE.skip) smtp.fail();
   for (const response of await Promise.all(waiting)) bodyOf(response, 503);
   assert.equal(await metric('psp_mails_total{outcome="failed"}'), failed + 6);

@@ -125,7 +125,7 @@ test('loads and saves finish while Stripe hangs, and the metrics show it', async
   const waiting = [switcher, debtor, leaver].map(({ api }) => api.send('POST', '/billing/portal'));
   await until('the requests hang', () => stripe.hanging() >= 3);
   assert.equal(await Promise.race([saveAndLoad(debtor.api).then(() => 'saved'), ...waiting]), 'saved');
-  // Only `make full` waits for the nodes' own timeout.
+  // Only RARE=1 waits for the nodes' own timeout.
   if (RARE.skip) {
     stripe.fail({ outage: 1 });
     stripe.release();

@@ -23,7 +23,7 @@ os.environ.update(PSP_CLIENT_CONFIG=os.path.join(os.path.dirname(__file__), "no-
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
     if item.get_closest_marker("rare") and not os.getenv("RARE"):
-        pytest.skip("part of `make full`")
+        pytest.skip("needs RARE=1")
 
 
 @dataclass(frozen=True)

@@ -13,7 +13,7 @@ export { until };
 export const PROGRAM = [process.execPath, join(CLIENTS, 'js/dist/cli/main.js')];
 export const CHROMIUM = join(CLIENTS, 'tests/support/chromium-window');
 export const ALWAYS = { timeout: 300_000 };
-export const RARE = { ...ALWAYS, skip: !process.env.RARE && 'part of `make full`' };
+export const RARE = { ...ALWAYS, skip: !process.env.RARE && 'needs RARE=1' };
 
 /** Starts the program, with a temporary folder of its own. With `terminal`, it has one. */
 export function start(t, words, { env, cwd, program = PROGRAM, terminal = false } = {}) {

@@ -10,8 +10,8 @@ import { startProxy } from './proxy.mjs';
 
 export { until } from '../../../../chaos-tests/browser/cluster.mjs';
 
-/** The options of a test that only `make full` runs. */
-export const RARE = { skip: !process.env.RARE && 'part of `make full`' };
+/** The options of a test that runs only with RARE=1. */
+export const RARE = { skip: !process.env.RARE && 'needs RARE=1' };
 
 /** `call(method, path, body)` returns the JSON of a success, and fails otherwise. `call.status` returns any status. */
 export function client(base, key) {
