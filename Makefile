@@ -1,7 +1,8 @@
 # What a person types. Each target first installs what a fresh Debian machine with Rust lacks, and says so.
+# `##@` begins a group of `make help-all`, and `##` describes a target.
 
 .DEFAULT_GOAL := help
-.PHONY: help run test full console compatibility apps billing backups version release dist deb image packages deb-test image-test fmt lint docs site chaos failures soak upgrade mutants fuzz figures kubernetes million bench bench-growth bench-hosted bench-peers
+.PHONY: $(shell sed -n 's/^\([a-z-]*\):.*/\1/p' $(MAKEFILE_LIST))
 
 # Debian's ccache, if it is installed.
 export PATH := /usr/lib/ccache:$(PATH)
@@ -14,114 +15,136 @@ HOURS ?= 1
 # The program that tests run: PSPD, or else that of the build which all tests share.
 BUILD_TESTED = $(if $(PSPD),,@.ci/build program)
 TESTED = "$(or $(PSPD),$(or $(CARGO_TARGET_DIR),target)/debug/pspd)"
+SETUP_SUITES = @.ci/setup build test suites
+SUITES = $(shell sed -n 's/^\(test-[a-z]*\):.*/\1/p' $(MAKEFILE_LIST))
+DESCRIBE = awk -F ':.*\#\# ' '/^\#\#@ / { print "\n" substr($$0, 5) } /^[a-z-]+:.*\#\# / { printf "  make %-16s %s\n", $$1, $$2 }'
 
-help: ## Show the targets
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
+help: ## Show the main targets
+	@sed -n '/^##@ Every day/,/^help-all:/p' $(MAKEFILE_LIST) | sed 1d | $(DESCRIBE)
 
-run: ## Run a three-node region and a browser worker on this machine (NODES, PORT, DATA and WORKER=no change it; PSPD=path skips the build)
-	@.ci/setup $(if $(PSPD),,build)
-	@.ci/build run $(if $(PSPD),"$(PSPD)")
-	@exec .ci/dev $(NODES) $(PORT) $(DATA)
+##@ Every day
 
-.PHONY: demo tools env
-demo: ## Show three agents that share one login, and how a plain file logs them out (needs no display; PSPD=path skips the build)
+demo: ## Show three agents that share one login, and how a plain file logs them out; needs no display
 	@.ci/setup $(if $(PSPD),,build) browser
 	@.ci/build run $(if $(PSPD),"$(PSPD)")
 	@exec .ci/demo
 
-tools: ## Install Node.js, Chromium and bubblewrap, for the guides and for hosted browsers
-	@.ci/setup worker
+run: ## Run three nodes on this machine (NODES, PORT and DATA change that; PSPD=path skips the build)
+	@.ci/setup $(if $(PSPD),,build)
+	@.ci/build run $(if $(PSPD),"$(PSPD)")
+	@exec .ci/dev $(NODES) $(PORT) $(DATA)
 
-env: ## Print the variables with which a shell finds those tools: eval "$(make -s env)"
-	@. .ci/env && export -p | grep -E '^export (PATH|CHROMIUM)='
-
-test: ## Run the tests of the merge check: Rust, browser, client packages, console, Helm chart, scripts (CRATE=gateway runs only that crate's)
+test: ## Run the quick tests, which a merge needs (CRATE=gateway runs only that crate's)
 	@.ci/setup build test
 	@.ci/test $(if $(CRATE),crate $(CRATE))
 
-full: ## Run those and the long tests; build the documentation and the benchmarks; then, as root, five fault scenarios
+lint: ## Check format, lints and dependencies
+	@.ci/setup build lint
+	@.ci/lint
+
+fmt: ## Format the code
+	cargo fmt --all
+
+site: ## Build the manual as a website with search, in .run/site/html (needs no Rust)
+	@.ci/setup packages
+	@.ci/site build
+
+deb: $(if $(PSPD),,release) ## Build the Debian package, in target/debian (PSPD=path skips the build)
+	@.ci/setup deb
+	@deploy/debian/build "$(or $(PSPD),target/guided/pspd)"
+
+help-all: ## Show all targets: the longer suites, measurements, releases
+	@$(DESCRIBE) $(MAKEFILE_LIST)
+
+##@ Suites: each test that `make test` leaves out is in one (docs/contributing/testing.md)
+
+test-cluster: ## One region on real processes and real clocks, and large inputs
+	$(SETUP_SUITES)
+	@.ci/rust-tests cluster
+
+test-regions: ## Several regions on real processes: copies, moves, outages and failover
+	$(SETUP_SUITES)
+	@.ci/rust-tests regions
+
+test-outages: ## Regions that are lost, return, join and leave
+	$(SETUP_SUITES)
+	@.ci/rust-tests outages
+
+test-simulation: ## More seeds of the simulation and of the property tests
+	$(SETUP_SUITES)
+	@.ci/rust-tests simulation
+
+test-faults: ## Power cuts, lossy networks and sick disks; uses sudo (ONLY="s01 s12" chooses)
 	@.ci/setup build test chaos
-	@.ci/test full
-	@.ci/step .ci/build docs
-	@.ci/step .ci/build benchmarks
-	@.ci/step .ci/chaos s06 s08 s12 s13 s15
+	@.ci/chaos $(ONLY)
 
-console: ## Generate the web console's API types and build its embedded files again (PSPD=path skips the build of the program)
-	@.ci/setup $(if $(PSPD),,build) browser
-	$(BUILD_TESTED)
-	@.ci/console build $(TESTED)
+test-backups: ## Backups on a real S3 server, over 400 days and with each damage; recovery from any survivors (WEED=path skips the download of SeaweedFS)
+	$(SETUP_SUITES)
+	@$(if $(WEED),,[ -x .run/seaweedfs/bin/weed ] || .ci/setup seaweedfs)
+	@WEED="$(or $(WEED),$(CURDIR)/.run/seaweedfs/bin/weed)" .ci/rust-tests backups
 
-compatibility: ## Save a login with each browser tool, restore it with each other one, and print what each pair keeps (PSPD=path skips the build)
-	@.ci/setup build test
-	$(BUILD_TESTED)
-	@.ci/clients compatibility $(TESTED)
-
-apps: ## Share a login among agents on twelve real applications, with both packages, and print the matrix (PSPD=path skips the build; ONLY="auth0 roundcube" chooses)
-	@.ci/setup $(if $(PSPD),,build) worker packages
-	$(BUILD_TESTED)
-	@PSPD=$(TESTED) .ci/apps
-	@PSPD=$(TESTED) .ci/apps health
-	@PSPD=$(TESTED) .ci/apps hosted
-
-billing: ## Play a year of use and payments, spending caps and an upgrade, and compare each invoice with the documentation (PSPD=path skips the build; SEED repeats a run; ONLY="year caps" chooses)
-	@.ci/setup build test
+test-billing: ## A year of use and payments, spending caps and an upgrade (SEED repeats a run; ONLY="year caps" chooses)
+	$(SETUP_SUITES)
 	$(BUILD_TESTED)
 	@.ci/console install
 	. .ci/env && released=$$(chaos-tests/released) && \
 	python3 chaos-tests/billing/run.py --pspd $(TESTED) --released "$$released" \
 		$(if $(SEED),--seed $(SEED)) $(ONLY)
 
-backups: ## Try backups on a real S3 server, over 400 days and with each damage, and recovery with each choice of survivors (needs micromamba, or WEED=path of SeaweedFS)
-	@.ci/setup build
-	@.ci/build tests --test node
-	@$(if $(WEED),,[ -x .run/seaweedfs/bin/weed ] || micromamba create --yes --quiet --prefix $(CURDIR)/.run/seaweedfs --channel conda-forge seaweedfs)
-	WEED="$(or $(WEED),$(CURDIR)/.run/seaweedfs/bin/weed)" cargo test --workspace --all-features --test node -- --ignored --nocapture backup_service:: survivors::
-
-version: ## Prepare a release: set VERSION for server, chart and packages, and make the data format final
-	@.ci/setup
-	@.ci/version release "$(VERSION)"
-
-release: ## Build what operators run, target/guided/pspd: laid out by a load that it carries on this machine (40 to 80 minutes on two processors)
-	@.ci/setup build
-	@deploy/build
-
-dist: $(if $(PSPD),,release) ## Build a tarball with the program, in target/dist (PSPD=path skips the build of the program)
-	@.ci/setup dist
-	@deploy/tarball "$(or $(PSPD),target/guided/pspd)"
-
-deb: $(if $(PSPD),,release) ## Build the Debian package, in target/debian (PSPD=path skips the build of the program)
-	@.ci/setup deb
-	@deploy/debian/build "$(or $(PSPD),target/guided/pspd)"
-
-image: $(if $(PSPD),,release) ## Build the container image as an archive, in target/dist, as root (PSPD=path skips the build of the program)
-	@.ci/setup dist image
-	@deploy/docker/build "$(or $(PSPD),target/guided/pspd)"
-
-packages: ## Build the npm package and the wheel, in target/dist
-	@.ci/setup packages
-	@deploy/packages
-
-deb-test: ## Install, run, upgrade and remove a package under systemd in a container, as root (PSPD=path skips the build; PSPD_BEFORE=path is the older program)
-	@.ci/setup $(if $(PSPD),,build) deb deb-test
+test-releases: ## The data, requests and examples of every release, and upgrades under load
+	$(SETUP_SUITES)
 	$(BUILD_TESTED)
-	@WITH_TEST_HOOKS=1 deploy/debian/build $(TESTED) --fast --output .run/deb/test.deb
-	@deploy/debian/test .run/deb/test.deb
+	@released=$$(chaos-tests/released) && PSPD_BEFORE=$$released .ci/rust-tests releases
+	@.ci/clients released $(TESTED)
 
-image-test: ## Build the container image with buildah, and run nodes from it as the chart would, as root (PSPD=path skips compiling in the image)
-	@.ci/setup image-test
-	@.ci/chart tools
-	@deploy/docker/test $(if $(PSPD),"$(PSPD)")
+test-clients: ## The client packages, their commands, fixtures, guides and installs
+	$(SETUP_SUITES)
+	$(BUILD_TESTED)
+	@.ci/clients suite $(TESTED)
 
-fmt: ## Format the code
-	cargo fmt --all
+test-sharing: ## The sharing engine in browsers, and during outages
+	$(SETUP_SUITES)
+	$(BUILD_TESTED)
+	@.ci/clients sharing $(TESTED)
 
-lint: ## Check format, lints and dependencies
-	@.ci/setup build lint
-	@.ci/lint
+test-hosted: ## The worker, hosted browsers and the console
+	$(SETUP_SUITES)
+	$(BUILD_TESTED)
+	@.ci/clients hosted $(TESTED)
+	@.ci/console rare $(TESTED)
 
-chaos: ## Run the fault scenarios that need root: power cuts, lossy networks, sick disks; then lost regions and an upgrade (ONLY="s01 s12" chooses)
-	@.ci/setup build chaos
-	@.ci/chaos $(ONLY)
+test-tools: ## The newest version of each browser tool, and logins that pass between them
+	$(SETUP_SUITES)
+	$(BUILD_TESTED)
+	@.ci/clients newest $(TESTED)
+	@.ci/clients compatibility $(TESTED)
+
+test-apps: ## Agents that share a login on real applications, with both packages (ONLY="auth0 roundcube" chooses)
+	@.ci/setup $(if $(PSPD),,build) worker packages
+	$(BUILD_TESTED)
+	@PSPD=$(TESTED) .ci/apps
+
+test-health: ## Health checks and hosted browsers on those applications (ONLY chooses)
+	@.ci/setup $(if $(PSPD),,build) worker packages
+	$(BUILD_TESTED)
+	@PSPD=$(TESTED) .ci/apps health
+	@PSPD=$(TESTED) .ci/apps hosted
+
+test-deploy: ## The Helm chart, alerts, dashboards, operator guides, these scripts, and the code's documentation
+	$(SETUP_SUITES)
+	$(BUILD_TESTED)
+	@.ci/step .ci/test-scripts
+	@.ci/step .ci/chart test $(TESTED)
+	@.ci/step .ci/monitoring test $(TESTED)
+	@.ci/step .ci/monitoring live $(TESTED)
+	@.ci/step .ci/guides $(TESTED)
+	@.ci/step .ci/build docs
+
+##@ Longer searches, and tests that need a whole machine
+
+mutants: ## Break the product in 22 ways, and show that `make test` or a suite notices (ONLY="01 04" chooses)
+	@.ci/setup build test chaos
+	chaos-tests/mutants/run $(ONLY)
 
 failures: ## Simulate every set of dead nodes and of cut links in three regions, and some of both (SEEDS=576..900 chooses)
 	@.ci/setup build
@@ -140,49 +163,40 @@ upgrade: ## Replace the oldest and the newest release under load, in a region an
 	PSPD_BEFORE=$$released MINUTES=$(or $(MINUTES),$$(($(HOURS) * 60))) cargo test --workspace --all-features --test chaos -- \
 		--nocapture --ignored --test-threads=1 scenarios_local::upgrade::
 
-kubernetes: ## Install the Helm chart in a control plane on this machine, as root; evict, upgrade and scale under load (PSPD=path skips the build)
-	@.ci/setup build test chaos
-	$(BUILD_TESTED)
-	@.ci/chart play $(TESTED)
-
-mutants: ## Break the product in nineteen ways and show that the tests notice (about an hour)
-	@.ci/setup build chaos
-	chaos-tests/mutants/run
-
 fuzz: ## Fuzz each form, in and out, for MINUTES (default 10): two at a time, each within 512 MiB (ONLY="har steel" chooses)
 	@.ci/setup build
 	@storage/document/fuzz/run $(or $(MINUTES),10) $(ONLY)
 
-figures: ## Measure the promises at full length, alone on the machine (one to two hours; `make million` is apart)
-	@.ci/setup build chaos
-	@.ci/build tests
-	cargo test -p chaos-tests --test chaos -- --nocapture --ignored resources::an_idle_cluster
-	KILLS=10 cargo test -p chaos-tests --test chaos -- --nocapture --test-threads=1 leader_kill::
-	KILLS=20 SESSIONS=100000 cargo test -p chaos-tests --test chaos -- --nocapture --include-ignored all_killed::
-	cargo test -p chaos-tests --test chaos -- --nocapture --include-ignored wiped_disk::
-	cargo test -p node --test node -- --nocapture --ignored bill::
-	cargo test -p chaos-tests --test chaos -- --nocapture idle_connections::
-	cargo test -p chaos-tests --test chaos -- --nocapture --ignored a_sick_follower
-	cargo test -p model --lib -- --nocapture --ignored rebalance::plan::
-	PAIRS=3 cargo test -p chaos-tests --test chaos -- --nocapture --ignored scenarios::s20_
-	cargo test -p chaos-tests --test chaos -- --nocapture --ignored scenarios_local::splits::no_write_waits
-	cargo test -p chaos-tests --test chaos -- --nocapture --ignored scenarios_local::autoscaler::
-	cargo test -p node --test node -- --nocapture --ignored --test-threads=1 neighbors::
-	cargo test -p node --test node -- --nocapture --ignored --test-threads=1 far::
-	cargo test -p node --test node -- --nocapture --ignored region_loss::many_logins::
-	@# These miss their aims at times: each is measured also when another fails.
-	failed=0; \
-	cargo test -p chaos-tests --test chaos -- --nocapture --include-ignored --test-threads=1 large_body:: || failed=1; \
-	cargo test -p chaos-tests --test chaos -- --nocapture --ignored scenarios_local::abuse:: || failed=1; \
-	cargo test -p chaos-tests --test chaos -- --nocapture --ignored rewrites:: || failed=1; \
-	cargo test -p node --test node -- --nocapture --ignored many_tenants:: || failed=1; \
-	exit $$failed
+compatibility: ## Save a login with each browser tool, restore it with each other one, and print what each pair keeps (PSPD=path skips the build)
+	$(SETUP_SUITES)
+	$(BUILD_TESTED)
+	@.ci/clients compatibility $(TESTED)
+
+deb-test: ## Install, run, upgrade and remove a package under systemd in a container, as root (PSPD=path skips the build; PSPD_BEFORE=path is the older program)
+	@.ci/setup $(if $(PSPD),,build) deb deb-test
+	$(BUILD_TESTED)
+	@WITH_TEST_HOOKS=1 deploy/debian/build $(TESTED) --fast --output .run/deb/test.deb
+	@deploy/debian/test .run/deb/test.deb
+
+image-test: ## Build the container image with buildah, and run nodes from it as the chart would, as root (PSPD=path skips compiling in the image)
+	@.ci/setup image-test
+	@.ci/chart tools
+	@deploy/docker/test $(if $(PSPD),"$(PSPD)")
+
+kubernetes: ## Install the Helm chart in a control plane on this machine, as root; evict, upgrade and scale under load (PSPD=path skips the build)
+	@.ci/setup build test suites chaos
+	$(BUILD_TESTED)
+	@.ci/chart play $(TESTED)
+
+##@ Measurements: run them alone on the machine
+
+measure: ## Report time, memory and instructions beside their aims; uses sudo (ONLY=rust, ONLY=clients or ONLY=leader_kill:: chooses)
+	@.ci/setup build test suites chaos
+	@.ci/measure $(ONLY)
 
 million: ## Store 1,000,000 sessions and measure the memory; back as many up under load, and put them back (an hour and 30 GB of disk, given back)
-	@.ci/setup build
-	@.ci/build tests --test chaos
-	cargo test -p chaos-tests --test chaos -- --nocapture --ignored resources::a_million
-	cargo test -p chaos-tests --test chaos -- --nocapture --ignored backups::
+	@.ci/setup build test
+	@.ci/rust-tests million --cargo-profile measure --profile measure
 
 bench: ## Measure ours over clients and over size: a table, and pictures in .run/bench, alone on the machine
 	@.ci/setup build
@@ -207,10 +221,56 @@ bench-peers: ## Measure ours beside etcd, NATS, Redis, Valkey, PostgreSQL and ng
 	target/release/bench-peers $(if $(QUICK),--quick,--pspd target/guided/pspd) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(ONLY),--only $(ONLY))
 	$(if $(QUICK)$(ONLY),,target/release/bench-peers --pspd target/guided/pspd --folder .run/peers/alone --only psp --cases users --cases users-open --logins 100000)
 
+##@ Tools and generated files
+
+tools: ## Install Node.js, Chromium and bubblewrap, for the guides and for hosted browsers
+	@.ci/setup worker
+
+env: ## Print the variables with which a shell finds those tools: eval "$(make -s env)"
+	@. .ci/env && export -p | grep -E '^export (PATH|CHROMIUM)='
+
+console: ## Generate the web console's API types and build its embedded files again (PSPD=path skips the build of the program)
+	@.ci/setup $(if $(PSPD),,build) browser
+	$(BUILD_TESTED)
+	@.ci/console build $(TESTED)
+
 docs: ## Build the documentation of the code
 	@.ci/setup build
 	@.ci/build docs
 
-site: ## Build the manual as a website with search, in .run/site/html (needs no Rust)
+##@ Releases
+
+version: ## Prepare a release: set VERSION for server, chart and packages, and make the data format final
+	@.ci/setup
+	@.ci/version release "$(VERSION)"
+
+release: ## Build what operators run, target/guided/pspd: laid out by a load that it carries on this machine (40 to 80 minutes on two processors)
+	@.ci/setup build
+	@deploy/build
+
+dist: $(if $(PSPD),,release) ## Build a tarball with the program, in target/dist (PSPD=path skips the build of the program)
+	@.ci/setup dist
+	@deploy/tarball "$(or $(PSPD),target/guided/pspd)"
+
+image: $(if $(PSPD),,release) ## Build the container image as an archive, in target/dist, as root (PSPD=path skips the build of the program)
+	@.ci/setup dist image
+	@deploy/docker/build "$(or $(PSPD),target/guided/pspd)"
+
+packages: ## Build the npm package and the wheel, in target/dist
 	@.ci/setup packages
-	@.ci/site build
+	@deploy/packages
+
+##@ Other names
+
+full: test $(SUITES) ## `make test` and all suites
+
+chaos: test-faults $(if $(ONLY),,test-outages test-releases) ## test-faults and, without ONLY, test-outages and test-releases
+
+apps: test-apps test-health ## test-apps and test-health
+
+backups: test-backups ## test-backups
+
+billing: test-billing ## test-billing
+
+figures: ## `make measure ONLY=rust`
+	@$(MAKE) --no-print-directory measure ONLY=rust

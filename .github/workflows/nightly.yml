@@ -11,10 +11,22 @@ jobs:
       fail-fast: false
       matrix:
         command:
-          - make full
-          - make chaos
+          - make test-cluster
+          - make test-regions
+          - make test-outages
+          - make test-simulation
+          - make test-faults
+          - make test-backups
+          - make test-billing
+          - make test-releases
+          - make test-clients
+          - make test-sharing
+          - make test-hosted
+          - make test-tools
+          - make test-apps
+          - make test-health
+          - make test-deploy
           - make failures
-          - make billing
           - make upgrade MINUTES=10
           - make soak
           - make mutants
