@@ -170,7 +170,7 @@ async fn without_a_provider_every_node_explains_the_wish_and_nothing_changes() {
 }
 
 #[tokio::test]
-#[ignore = "takes more than a minute and compares processor time: make chaos runs it"]
+#[ignore = "takes more than a minute and compares processor time: make test-cluster runs it"]
 async fn three_nodes_become_five_under_load_and_three_after_it_and_no_request_fails() {
     let folder = tempfile::tempdir().expect("a folder");
     let program = folder.path().join("scale");

@@ -17,8 +17,8 @@
 //!
 //! Between `===` lines stands one exchange: the request, `---` with the status, and the answer. `PSPD` in place of a
 //! method runs a command: its headers are variables of the environment, its body is the standard input, and the status
-//! is the exit code. Answers are templates ([`super::template`]). An answer that is not JSON is shown as JSON
-//! ([`super::replay`]).
+//! is the exit code. `MAIL ADDRESS` waits for the sign-in code that was mailed to that address. Answers are templates
+//! ([`super::template`]). An answer that is not JSON is shown as JSON ([`super::replay`]).
 //!
 //! From the start, `<api_key>`, `<operator_key>`, `<free>`, `<professional>`, `<enterprise>` and `<payg>` are the keys
 //! of `pspd dev`, `<http>` and `<admin>` its first node, `<http-1>` and `<admin-1>` its second one, `<folder>` its

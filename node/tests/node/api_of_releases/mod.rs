@@ -15,7 +15,7 @@
 //! help, tables, and the members `error`, `message` and `details` of an answer. A wrong result that was corrected is
 //! listed in `corrections.toml`, with the reason.
 //!
-//! Answers that need a lost region, a browser pool, a full disk or an overloaded node are not recorded. For these, only
+//! Answers that need a lost region, a worker, Stripe, a full disk or an overloaded node are not recorded. For these, only
 //! the OpenAPI document is compared.
 //!
 //! `node/tests/released/README.md` says how to add a release.

@@ -13,7 +13,7 @@ use kit::Cluster;
 use model::calendar::{Day, Month};
 use model::time::Clock as _;
 use reqwest::{Method, Response};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::exchange::{self, Answer, Exchange, Request};
@@ -21,6 +21,7 @@ use super::metrics::{self, Metrics};
 use super::report::{Difference, files, name, read};
 use super::streams;
 use super::template::{self, Captures, fill, matches};
+use crate::support::mails;
 
 /// Longest time for one request, and for all repetitions of one.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -62,7 +63,7 @@ const COMMON: [(&str, &str); 5] = [
 /// The common headers of the answer to this request.
 pub(super) fn common_headers(request: &Request) -> &'static [(&'static str, &'static str)] {
     match request.line.split_once(' ') {
-        Some(("PSPD", _)) | None => &[],
+        Some(("PSPD" | "MAIL", _)) | None => &[],
         Some((_, path)) if is_of_admin(path) => &[],
         // A preflight exposes no headers.
         Some(("OPTIONS", _)) => &COMMON[1..],
@@ -122,7 +123,7 @@ pub(super) struct Replay {
 impl Replay {
     /// Starts two regions of one node each, so that sessions can move and have copies.
     pub(super) async fn start(program: &Path) -> Self {
-        let cluster = Cluster::new(program).with_nodes(1);
+        let cluster = mails::keep(Cluster::new(program).with_nodes(1));
         // Only a node with a sink has the metrics of one. Its own admin listener refuses every batch, which is enough
         // for that.
         let sink = format!("usage.sink=http://127.0.0.1:{}/livez", cluster.port + 100);
@@ -193,6 +194,9 @@ impl Replay {
         let (method, path) = request.line.split_once(' ').expect("a method and a path");
         if method == "PSPD" {
             return self.run(path, request);
+        }
+        if method == "MAIL" {
+            return self.mail_to(path).await;
         }
         let messages = request
             .option("messages")
@@ -289,6 +293,15 @@ impl Replay {
                 .map_or_else(String::new, |code| code.to_string()),
             headers: Vec::new(),
             body: json_of(text.trim_end()),
+        }
+    }
+
+    async fn mail_to(&self, address: &str) -> Answer {
+        let code = mails::sign_in_code(&self.cluster, address).await;
+        Answer {
+            status: "0".to_owned(),
+            headers: Vec::new(),
+            body: json!({"code": code}),
         }
     }
 

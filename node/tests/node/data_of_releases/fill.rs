@@ -94,6 +94,10 @@ impl<'a> Filled<'a> {
     pub(super) async fn make_tenant(&mut self, name: &str, mut about: Value) {
         about["name"] = name.into();
         self.operate(Method::POST, "tenants", about).await;
+        self.make_owner_key(name).await;
+    }
+
+    pub(super) async fn make_owner_key(&mut self, name: &str) {
         let path = format!("tenants/{name}/keys");
         let key = json!({"name": "own", "role": "owner"});
         let made = self.operate(Method::POST, &path, key).await;
@@ -110,6 +114,8 @@ fn studio(price: u32) -> Value {
         "fee": {"microDollars": 5_000_000, "per": "team"},
         "sessions": {"model": "graduated", "tiers": tiers},
         "availabilityPpm": 999_000,
+        "browsers": {"concurrent": 3, "microDollarsPerMinute": 1500},
+        "copies": {"mode": "geo", "failover": "manual"},
         "retention": {"revisions": 4, "revisionDays": 300, "days": 3000},
     })
 }

@@ -11,9 +11,10 @@
 //! | `record.rs` | what the release answered, compared with the answers of today's program |
 //! | `replay.rs` | the release's log, applied by today's program |
 //! | `writes_after_upgrade.rs` | writes to the release's folder |
-//! | `write.rs`, `fill.rs`, `sharing.rs`, `contents.rs` | how a release's folders are written |
+//! | `write.rs`, `fill.rs`, `sharing.rs`, `cloud.rs`, `contents.rs` | how a release's folders are written |
 
 mod archive;
+mod cloud;
 mod contents;
 mod fill;
 mod nodes;

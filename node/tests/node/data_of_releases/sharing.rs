@@ -10,11 +10,11 @@ use super::nodes::Ask;
 use super::record::{OTHER_KEY, SHARED};
 
 const NOTHING: Value = Value::Null;
-const WEBHOOKS: &str = "/api/v2/webhooks";
+pub(super) const WEBHOOKS: &str = "/api/v2/webhooks";
 /// The end of the URL of a webhook endpoint that accepts nothing.
 pub(super) const FAILING: &str = "/failing";
 
-fn text(answer: &Value, member: &str) -> String {
+pub(super) fn text(answer: &Value, member: &str) -> String {
     answer[member].as_str().expect("a text").to_owned()
 }
 

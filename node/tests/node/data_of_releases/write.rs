@@ -24,13 +24,14 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::archive::{copy_sparse, pack};
+use super::cloud::{GONE, disable_a_webhook, open_an_account, take_a_turn, use_a_browser};
 use super::contents::{in_pieces, login};
 use super::fill::{Filled, Known, december, erase, name_all_of_pinned, november, rotate_keys};
 use super::nodes::{Ask, Clock, DevFolder, Nodes, later};
 use super::record::{Asked, Record, SHARED, ask, ask_everything, hashes};
 use super::sharing::{FAILING, add_webhooks, lock, log_in, report, save_with_limited_keys, share};
 use super::{BACKUP, LAST, ONE, REGIONS, THREE, WHOLE_LOG};
-use crate::support::{EU, US, region_status};
+use crate::support::{EU, US, mails, region_status};
 use crate::usage_sink::{listen, request};
 
 /// Longer than the time between two reports of a gateway's counts.
@@ -99,6 +100,8 @@ async fn answer_as_sink(has_invoice: CancellationToken, mut stream: TcpStream) {
             422
         } else if head.contains(FAILING) {
             500
+        } else if head.contains(GONE) {
+            410
         } else {
             200
         };
@@ -132,7 +135,8 @@ async fn two_months(program: &Path, folder: &DevFolder, backup: &Path, now: u64)
     let (sink, _server) = listen(move |stream| answer_as_sink(of_sink.clone(), stream)).await;
     let with_sink = |clock| {
         let cluster = folder.cluster(program, clock).with_setting(&sink);
-        cluster
+        mails::keep(cluster)
+            .with_argument("--browsers")
             .with_setting(r#"webhooks.allow=["127.0.0.1"]"#)
             .start()
     };
@@ -157,8 +161,13 @@ async fn two_months(program: &Path, folder: &DevFolder, backup: &Path, now: u64)
         known,
     };
     nodes.0.run(&format!("backup restore --from {backup}"));
-    add_webhooks(&filled, sink.trim_start_matches("usage.sink=")).await;
+    let receiver = sink.trim_start_matches("usage.sink=");
+    add_webhooks(&filled, receiver).await;
+    disable_a_webhook(&filled, receiver).await;
     share(&filled, "acme").await;
+    take_a_turn(&filled, "acme").await;
+    use_a_browser(&filled);
+    open_an_account(&mut filled).await;
     save_with_limited_keys(&mut filled).await;
     december(&mut filled, now).await;
     let offered = timeout(Duration::from_mins(3), has_invoice.cancelled()).await;
@@ -236,6 +245,7 @@ async fn three(program: &Path, work: &Path) {
     filled.store_forms("payg").await;
     log_in(&mut filled, "payg").await;
     share(&filled, "payg").await;
+    take_a_turn(&filled, "payg").await;
     filled.store("payg", "locked", json!({})).await;
     let token = lock(&filled, "payg", "locked").await;
     filled.store("payg", "in pieces", in_pieces()).await;

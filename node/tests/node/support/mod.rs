@@ -6,11 +6,13 @@
 //! |---|---|
 //! | [`clients`] | requests as tenants send them |
 //! | [`disks`] | a search of what stopped nodes have stored |
+//! | [`mails`] | the mails of a cluster |
 //! | [`process`] | a `pspd serve` beside a cluster |
 //! | [`releases`] | the folders of `node/tests/released` |
 
 pub(crate) mod clients;
 pub(crate) mod disks;
+pub(crate) mod mails;
 pub(crate) mod process;
 pub(crate) mod releases;
 
