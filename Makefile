@@ -148,19 +148,18 @@ mutants: ## Break the product in 22 ways, and show that `make test` or a suite n
 
 failures: ## Simulate every set of dead nodes and of cut links in three regions, and some of both (SEEDS=576..900 chooses)
 	@.ci/setup build
-	@.ci/build program --bin simulate
-	target/debug/simulate --style failures --seeds $(or $(SEEDS),0..640) --jobs $$(nproc) --keep-going
+	@.ci/build optimized --bin simulate
+	target/optimized/simulate --style failures --seeds $(or $(SEEDS),0..640) --jobs $$(nproc) --keep-going
 
 soak: ## Draw faults for HOURS (default 1), as root; stops at the first violation (SEED and FROM repeat one)
 	@.ci/setup build chaos
-	@.ci/build program --bin soak
-	target/debug/soak --hours $(HOURS) $(if $(SEED),--seed $(SEED)) $(if $(FROM),--from $(FROM))
+	@.ci/build optimized --bin soak
+	target/optimized/soak --hours $(HOURS) $(if $(SEED),--seed $(SEED)) $(if $(FROM),--from $(FROM))
 
 upgrade: ## Replace the oldest and the newest release under load, in a region and then in three: both versions serve together for HOURS (default 1) or MINUTES each
 	@.ci/setup build
-	@.ci/build tests --test chaos
 	released=$$(chaos-tests/released) && \
-	PSPD_BEFORE=$$released MINUTES=$(or $(MINUTES),$$(($(HOURS) * 60))) cargo test --workspace --all-features --test chaos -- \
+	PSPD_BEFORE=$$released MINUTES=$(or $(MINUTES),$$(($(HOURS) * 60))) cargo test --workspace --all-features --profile optimized --test chaos -- \
 		--nocapture --ignored --test-threads=1 scenarios_local::upgrade::
 
 fuzz: ## Fuzz each form, in and out, for MINUTES (default 10): two at a time, each within 512 MiB (ONLY="har steel" chooses)
@@ -196,7 +195,7 @@ measure: ## Report time, memory and instructions beside their aims; uses sudo (O
 
 million: ## Store 1,000,000 sessions and measure the memory; back as many up under load, and put them back (an hour and 30 GB of disk, given back)
 	@.ci/setup build test
-	@.ci/rust-tests million --cargo-profile measure --profile measure
+	@.ci/rust-tests million --profile measure
 
 bench: ## Measure ours over clients and over size: a table, and pictures in .run/bench, alone on the machine
 	@.ci/setup build

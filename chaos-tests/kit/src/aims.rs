@@ -6,7 +6,7 @@
 use std::fmt::{Debug, Display};
 
 /// Prints whether a figure is at most its aim. `what` names the figure, with its unit unless the value shows that.
-pub fn aim_at_most<T: PartialOrd + Debug>(what: impl Display, figure: T, aim: T) {
+pub fn aim_at_most<T: Copy + PartialOrd + Debug>(what: impl Display, figure: T, aim: T) {
     report(
         figure <= aim,
         &format!("{what}: {figure:.2?}, at most {aim:.2?}"),
@@ -14,7 +14,7 @@ pub fn aim_at_most<T: PartialOrd + Debug>(what: impl Display, figure: T, aim: T)
 }
 
 /// Prints whether a figure is at least its aim. `what` names the figure, with its unit unless the value shows that.
-pub fn aim_at_least<T: PartialOrd + Debug>(what: impl Display, figure: T, aim: T) {
+pub fn aim_at_least<T: Copy + PartialOrd + Debug>(what: impl Display, figure: T, aim: T) {
     report(
         figure >= aim,
         &format!("{what}: {figure:.2?}, at least {aim:.2?}"),

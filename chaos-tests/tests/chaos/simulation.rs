@@ -1,4 +1,4 @@
-//! Runs seeds of the simulation: a few for `make test`, as many as fit into a minute, some with several regions, some
+//! Runs seeds of the simulation: one of each style, as many as fit into a minute, some with several regions, some
 //! in which replicas move, some with locks, some with splits, and some twice to compare their traces.
 //!
 //! Each run uses the same seeds, from 1 on. `SEED=n` starts with another seed, `SECONDS=600` runs longer. For
@@ -69,25 +69,44 @@ fn the_same_seed_gives_the_same_trace() {
     );
 }
 
-/// The runs of `make test`. Their seeds are fixed, so a busy machine changes neither their number nor their result.
-mod quick {
-    use super::{Plan, Splits, Style, plans_hold};
-    use clap::ValueEnum as _;
+/// One run of each style. Their seeds are fixed, so a busy machine changes neither their number nor their result.
+mod one_run_holds {
+    use super::{Credentials, Plan, Style, holds};
 
-    #[test]
-    fn one_run_of_each_style_holds() {
-        let styles = Style::value_variants().iter();
-        plans_hold(
-            styles
-                .map(|style| Plan::of_style(1, Some(*style)))
-                .collect(),
-        );
+    macro_rules! of_each_style {
+        ($($test:ident: $style:ident,)+) => {
+            $(#[test]
+            fn $test() {
+                holds(&Plan::of_style(1, Some(Style::$style)), &Credentials::make());
+            })+
+
+            /// Does not compile while a style has no test.
+            const _: fn(Style) = |style| match style {
+                $(Style::$style)|+ => {}
+            };
+        };
     }
 
-    #[test]
-    fn the_first_seeds_hold() {
-        let plan = |seed| Plan::new(seed).with_splits(Splits::Sometimes);
-        plans_hold((0..16).map(plan).collect());
+    of_each_style! {
+        mixed: Mixed,
+        crashes: Crashes,
+        links: Links,
+        disks: Disks,
+        clocks: Clocks,
+        snapshots: Snapshots,
+        gate: Gate,
+        members: Members,
+        steps: Steps,
+        files: Files,
+        moves: Moves,
+        regions: Regions,
+        locks: Locks,
+        records: Records,
+        outages: Outages,
+        growth: Growth,
+        upgrade: Upgrade,
+        splits: Splits,
+        failures: Failures,
     }
 }
 

@@ -188,7 +188,7 @@ async fn until_copied(target: &Target, revisions: &BTreeMap<String, u64>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "takes minutes: make chaos runs it"]
+#[ignore = "takes minutes: make test-regions runs it"]
 async fn six_shards_become_24_while_nodes_are_killed_and_no_request_fails() {
     let seed = seed();
     let regions = dev()

@@ -1,4 +1,4 @@
-// Joins the parts of `use`, `lease`, `lock`, `refresh` and `report` for one client. docs/design/sharing.md explains them.
+// Joins the parts of `use`, `lease`, `lock`, `refresh` and `report` for one client: see docs/design/sharing.md.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { SaveOptions, StorageState } from '../types.js';
