@@ -1,7 +1,7 @@
 //! Scenario 1: all nodes lose power at once, at a random moment under load, several times.
 //!
 //! Each node is killed, and its disk loses what was not synced. No acknowledged write may be lost or applied twice, and
-//! the region must serve again within 10 seconds.
+//! the region must serve again within 10 seconds. `RATE` changes the number of requests a second.
 
 use std::time::Duration;
 
@@ -24,7 +24,9 @@ async fn no_acknowledged_write_is_lost_when_all_nodes_lose_power() {
         min_writes_under_fault: 0,
         ..Rules::default()
     };
-    let mut play = Play::begin("1", config, rules, Mix::new(seed)).await;
+    let mut mix = Mix::new(seed);
+    mix.rate = variable("RATE").unwrap_or(mix.rate);
+    let mut play = Play::begin("1", config, rules, mix).await;
     for _ in 0..variable("CUTS").unwrap_or(4) {
         let load = Duration::from_millis(play.random.random_range(500..3500));
         play.scenario.until_passed(load).await;
