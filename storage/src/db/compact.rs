@@ -113,7 +113,12 @@ impl RocksTablet {
         let mut options = CompactOptions::default();
         // RocksDB's automatic compactions continue meanwhile.
         options.set_exclusive_manual_compaction(false);
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        // `ForceOptimized` skips the tables that were written since this call. An automatic compaction may have written
+        // one for an old view, with deleted keys in it.
+        options.set_bottommost_level_compaction(match range {
+            Some(_) => BottommostLevelCompaction::Force,
+            None => BottommostLevelCompaction::ForceOptimized,
+        });
         let db = self.handle.db();
         let ended = AtomicBool::new(false);
         let stopped = AtomicBool::new(false);

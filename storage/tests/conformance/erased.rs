@@ -1,9 +1,11 @@
 //! After `purge_erased`, no file of the group contains a session's wrapped key that was deleted or replaced.
 
+use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use bytes::Bytes;
 use model::id::{SessionId, TenantId};
@@ -14,10 +16,28 @@ use crate::fixture::{Fixture, chunk, value};
 /// Number of sessions. Only a few keys are deleted, so live keys surround each of them.
 const SESSIONS: u32 = 3000;
 
-fn wrapped_key(number: u32) -> Key {
+fn session(number: u32) -> SessionId {
     let mut id = [0; 16];
     id[12..].copy_from_slice(&number.to_be_bytes());
-    Key::WrappedKey(TenantId(1), SessionId::from_bytes(id))
+    SessionId::from_bytes(id)
+}
+
+fn wrapped_key(number: u32) -> Key {
+    Key::WrappedKey(TenantId(1), session(number))
+}
+
+/// RocksDB's tables below `folder`.
+fn tables(folder: &Path) -> BTreeSet<PathBuf> {
+    let mut found = BTreeSet::new();
+    for entry in fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            found.extend(tables(&path));
+        } else if path.extension().is_some_and(|ending| ending == "sst") {
+            found.insert(path);
+        }
+    }
+    found
 }
 
 /// Counts the `wanted` byte strings in each file below `folder`. They are random, so compression does not hide them.
@@ -107,6 +127,48 @@ fn deleted_keys_go_from_tables_and_snapshots_and_others_stay() {
         assert_eq!(there, expected);
         assert!(view.get(&chunk(number)).unwrap().is_some());
     }
+}
+
+/// That compaction keeps the deleted key for the view, in a table that is newer than the start of the purge.
+#[test]
+fn a_compaction_that_began_under_an_old_view_leaves_no_deleted_key() {
+    /// More than one table holds, so that the wrapped key goes into the compaction's second table.
+    const SESSIONS_BEFORE_THE_KEY: u32 = 12_000;
+    /// RocksDB compacts after so many flushes.
+    const FLUSHES: u32 = 4;
+    let fixture = Fixture::rocksdb();
+    let store = fixture.open();
+    let tablet = store.current();
+    // No earlier flush counts.
+    assert!(tablet.compact(&|| true).unwrap());
+    let wanted = [value(SESSIONS_BEFORE_THE_KEY, 80)];
+    let mut txn = tablet.begin();
+    for number in 0..SESSIONS_BEFORE_THE_KEY {
+        let key = Key::Session(TenantId(1), session(number));
+        txn.put(key, value(number, 1500));
+    }
+    txn.put(wrapped_key(0), wanted[0].clone());
+    tablet.commit(&txn, b"filled").unwrap();
+    drop(txn);
+    tablet.flush().unwrap();
+
+    let old = tablet.view();
+    let mut before_last_flush = BTreeSet::new();
+    for flush in 1..FLUSHES {
+        let mut txn = tablet.begin();
+        txn.delete(wrapped_key(0));
+        tablet.commit(&txn, &flush.to_be_bytes()).unwrap();
+        drop(txn);
+        before_last_flush = tables(&fixture.directory());
+        tablet.flush().unwrap();
+    }
+    // One new table is that of the flush, and a second one shows that the compaction has begun.
+    while (&tables(&fixture.directory()) - &before_last_flush).len() < 2 {
+        thread::park_timeout(Duration::from_millis(1));
+    }
+    drop(old);
+    assert!(store.purge_erased(&|| true).unwrap());
+    assert_eq!(count_on_disk(&fixture.directory(), &wanted), 0);
 }
 
 /// A read that outlasts a compaction is the last user of the replaced tables. Many readers make that likely.
