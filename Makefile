@@ -151,10 +151,10 @@ failures: ## Simulate every set of dead nodes and of cut links in three regions,
 	@.ci/build optimized --bin simulate
 	target/optimized/simulate --style failures --seeds $(or $(SEEDS),0..640) --jobs $$(nproc) --keep-going
 
-soak: ## Draw faults for HOURS (default 1), as root; stops at the first violation (SEED and FROM repeat one)
+soak: ## Draw faults for HOURS (default 1), with sudo; stops at the first violation (SEED and FROM repeat one)
 	@.ci/setup build chaos
-	@.ci/build optimized --bin soak
-	target/optimized/soak --hours $(HOURS) $(if $(SEED),--seed $(SEED)) $(if $(FROM),--from $(FROM))
+	@.ci/build optimized --bin soak --bin pspd
+	.ci/as-root target/optimized/soak --hours $(HOURS) $(if $(SEED),--seed $(SEED)) $(if $(FROM),--from $(FROM))
 
 upgrade: ## Replace the oldest and the newest release under load, in a region and then in three: both versions serve together for HOURS (default 1) or MINUTES each
 	@.ci/setup build

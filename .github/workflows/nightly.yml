@@ -26,6 +26,7 @@ jobs:
           - make test-apps
           - make test-health
           - make test-deploy
+          - make measure
           - make failures
           - make upgrade MINUTES=10
           - make soak

@@ -20,7 +20,7 @@ async fn nothing_acknowledged_is_lost_when_all_nodes_are_killed_at_once() {
     let mut random = rand_chacha::ChaCha8Rng::seed_from_u64(seed);
     let mut cluster = start(dev()).await;
     let sessions = create_sessions(&cluster, 8, None).await;
-    let stored = variable("SESSIONS").unwrap_or(1000);
+    let stored = variable("STORED").unwrap_or(1000);
     fill_sessions(&cluster, stored, 1024).await;
     println!("{stored} sessions stored");
     let mut recoveries = Vec::new();

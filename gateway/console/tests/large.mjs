@@ -1,5 +1,5 @@
 // The first page and searches in Chromium, with 1,000 logins and then with more: `node large.mjs COUNT`.
-// It prints the load times and the records read beside their aims. A missed aim is no failure. PSPD names the program.
+// It reports the load times, and fails if the nodes read more records for the larger tenant. PSPD names the program.
 
 import assert from 'node:assert/strict';
 import { launch, openPage, sees, settled, signIn } from './support/browser.mjs';
@@ -120,9 +120,9 @@ try {
   assert.ok(small('all logins') > 0, 'psp_list_records_total counts');
   for (const name of Object.keys(CASES)) {
     printFigure(`${name}, slower median in ms`, Math.max(...tables.map((table) => table[name]['median ms'])), LIMIT_MS);
-    // The margin is for a small tenant whose shards have less than a page each, and for repeated requests.
-    printFigure(`${name}, records with ${LARGE} logins`, large(name), 2 * small(name) + 50);
   }
+  // The margin is for a small tenant whose shards have less than a page each, and for repeated requests.
+  assert.deepEqual(Object.keys(CASES).filter((name) => large(name) > 2 * small(name) + 50), []);
 } finally {
   await browser.close();
   await site?.stop();

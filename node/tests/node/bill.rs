@@ -247,7 +247,7 @@ async fn a_bill_is_exact_while_nodes_are_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes a minute: make measure runs it"]
+#[ignore = "takes a minute: make test-cluster runs it"]
 async fn fifty_bills_are_exact_while_nodes_are_killed() {
     let first = seed();
     let mut ends = 0;

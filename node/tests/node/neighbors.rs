@@ -188,6 +188,9 @@ async fn the_time_of_an_answer_does_not_tell_a_foreign_session_from_none() {
         times
     });
     let [whole, short] = [&times, &short].map(|[none, foreign]| welch(none, foreign));
-    kit::aim_at_most("Welch's t of foreign and missing sessions", whole, DIFFERS);
-    kit::aim_at_most("the same without the longest tenth", short, DIFFERS);
+    println!("Welch's t of {PROBES} probes: {whole:.2}, without the longest tenth {short:.2}");
+    assert!(
+        whole < DIFFERS && short < DIFFERS,
+        "Welch's t: {whole:.2}, without the longest tenth {short:.2} (SEED={seed})"
+    );
 }
