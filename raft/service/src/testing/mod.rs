@@ -67,6 +67,12 @@ impl FakeClock {
         let by = u64::try_from(by.as_millis()).unwrap_or(u64::MAX);
         self.moved.fetch_add(by, Ordering::Relaxed);
     }
+
+    /// Moves the clock back, as a correction of a machine's time does.
+    pub fn set_back(&self, by: Duration) {
+        let by = u64::try_from(by.as_millis()).unwrap_or(u64::MAX);
+        self.moved.fetch_sub(by, Ordering::Relaxed);
+    }
 }
 
 impl Clock for FakeClock {

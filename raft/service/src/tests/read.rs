@@ -94,6 +94,20 @@ async fn an_expired_session_is_gone_at_every_node_until_it_is_renewed() {
 }
 
 #[tokio::test]
+async fn an_expired_session_does_not_return_when_the_clock_is_set_back() {
+    let region = region(3, 2);
+    let session = create_session(&region, &expiring(&region, 60)).await;
+    let is_expired = async || {
+        let end = read(&region, 1, session).await;
+        matches!(end, Err(Failure::Refused(Refused::Expired { .. })))
+    };
+    region.clock.advance(Duration::from_secs(61));
+    assert!(is_expired().await);
+    region.clock.set_back(Duration::from_secs(61));
+    assert!(is_expired().await);
+}
+
+#[tokio::test]
 async fn a_replica_that_lags_is_not_asked_for_fresh_data() {
     let region = region(2, 2);
     let session = create_session(&region, "{}").await;
