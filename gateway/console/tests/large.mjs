@@ -122,7 +122,10 @@ try {
     printFigure(`${name}, slower median in ms`, Math.max(...tables.map((table) => table[name]['median ms'])), LIMIT_MS);
   }
   // The margin is for a small tenant whose shards have less than a page each, and for repeated requests.
-  assert.deepEqual(Object.keys(CASES).filter((name) => large(name) > 2 * small(name) + 50), []);
+  assert.deepEqual(
+    Object.keys(CASES).filter((name) => large(name) > 2 * small(name) + 50),
+    [],
+  );
 } finally {
   await browser.close();
   await site?.stop();
