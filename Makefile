@@ -12,9 +12,10 @@ PORT ?= 7300
 DATA ?= .run/dev
 HOURS ?= 1
 
-# The program that tests run: PSPD, or else that of the build which all tests share.
-BUILD_TESTED = $(if $(PSPD),,@.ci/build program)
-TESTED = "$(or $(PSPD),$(or $(CARGO_TARGET_DIR),target)/debug/pspd)"
+# The program that suites run: PSPD, or else that of their optimized build. BUILD=dev takes that of `make run`.
+IS_DEV = $(filter dev,$(BUILD))
+BUILD_TESTED = $(if $(PSPD),,@.ci/build $(if $(IS_DEV),program,optimized --bin pspd))
+TESTED = "$(or $(PSPD),$(or $(CARGO_TARGET_DIR),target)/$(if $(IS_DEV),debug,optimized)/pspd)"
 SETUP_SUITES = @.ci/setup build test suites
 SUITES = $(shell sed -n 's/^\(test-[a-z]*\):.*/\1/p' $(MAKEFILE_LIST))
 DESCRIBE = awk -F ':.*\#\# ' '/^\#\#@ / { print "\n" substr($$0, 5) } /^[a-z-]+:.*\#\# / { printf "  make %-16s %s\n", $$1, $$2 }'
@@ -171,6 +172,7 @@ compatibility: ## Save a login with each browser tool, restore it with each othe
 	$(BUILD_TESTED)
 	@.ci/clients compatibility $(TESTED)
 
+deb-test: BUILD = dev
 deb-test: ## Install, run, upgrade and remove a package under systemd in a container, as root (PSPD=path skips the build; PSPD_BEFORE=path is the older program)
 	@.ci/setup $(if $(PSPD),,build) deb deb-test
 	$(BUILD_TESTED)
@@ -228,6 +230,7 @@ tools: ## Install Node.js, Chromium and bubblewrap, for the guides and for hoste
 env: ## Print the variables with which a shell finds those tools: eval "$(make -s env)"
 	@. .ci/env && export -p | grep -E '^export (PATH|CHROMIUM)='
 
+console: BUILD = dev
 console: ## Generate the web console's API types and build its embedded files again (PSPD=path skips the build of the program)
 	@.ci/setup $(if $(PSPD),,build) browser
 	$(BUILD_TESTED)
