@@ -94,13 +94,15 @@ impl Layout {
         for node in layout.positions().filter(|node| !layout.is_removed(*node)) {
             layout.check_ports(node)?;
         }
+        // Only now, so that a new folder takes other ports after these were taken.
+        layout.record_plan()?;
         Ok(layout)
     }
 
     /// Checks that the options are those that the folder was created with. They never change, because the nodes know
     /// each other by these addresses.
     fn check_plan(&self) -> Result<(), Problem> {
-        let path = self.folder.join("cluster.json");
+        let path = self.plan_file();
         let broken = || {
             format!(
                 "{} is damaged, or was not written by `pspd dev`",
@@ -117,15 +119,26 @@ impl Layout {
                 let (folder, plan) = (self.folder.display(), &self.plan);
                 let text = format!("{folder} was created with {made}, not {plan}");
                 Err(Problem::new(Exit::Config, text)
-                    .hint("use the same options, or another folder with --data"))
+                    .hint("use the same options, or another folder with --data (DATA= for make)"))
             }
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-                let bytes = serde_json::to_vec(&self.plan).or_problem(Exit::Failed, broken)?;
-                write_private(&path, &bytes)
-                    .or_problem(Exit::Config, || format!("cannot write {}", path.display()))
-            }
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
             Err(error) => Err(Problem::new(Exit::Config, broken()).because(error)),
         }
+    }
+
+    /// Stores the options of a new folder.
+    fn record_plan(&self) -> Result<(), Problem> {
+        let path = self.plan_file();
+        if path.exists() {
+            return Ok(());
+        }
+        let failed = || format!("cannot write {}", path.display());
+        let bytes = serde_json::to_vec(&self.plan).or_problem(Exit::Failed, failed)?;
+        write_private(&path, &bytes).or_problem(Exit::Config, failed)
+    }
+
+    fn plan_file(&self) -> PathBuf {
+        self.folder.join("cluster.json")
     }
 
     /// Removes the files that exist only while the cluster runs.
@@ -287,7 +300,10 @@ pub(super) fn node_folder(folder: &Path, node: u16) -> PathBuf {
 fn taken(address: SocketAddr, error: std::io::Error) -> Problem {
     Problem::new(Exit::Config, format!("cannot listen on {address}"))
         .because(error)
-        .hint("node i needs the ports PORT+i, PORT+100+i and PORT+200+i; choose others with --port")
+        .hint(
+            "node i needs the ports PORT+i, PORT+100+i and PORT+200+i; \
+             choose others with --port (PORT= for make)",
+        )
 }
 
 /// Removes a file if it exists.
@@ -347,11 +363,12 @@ mod tests {
     }
 
     #[test]
-    fn a_taken_port_is_named() {
+    fn a_taken_port_is_named_and_the_folder_takes_another() {
         let folder = tempfile::tempdir().unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let problem = Layout::claim(folder.path(), plan(1, port)).unwrap_err();
         assert!(problem.to_string().contains(&port.to_string()), "{problem}");
+        Layout::claim(folder.path(), plan(1, PORT + 20)).unwrap();
     }
 }
