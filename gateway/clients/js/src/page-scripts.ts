@@ -2,9 +2,9 @@
 
 /**
  * Mirrors a tab's sessionStorage in localStorage, the only store that a new tab can read before the page's first script
- * and that a closing tab can still write. docs/design/sharing.md has the rules.
+ * and that a closing tab can still write. The page does not see the mirror. docs/design/sharing.md has the rules.
  */
-export const MIRROR = `(everywhere) => {
+export const MIRROR = `({ everywhere, keepsAll }) => {
   const [MARK, PREFIX, SYNC] = ['psp-edge:session', 'psp-edge:session:', Symbol.for('psp-edge.sync')];
   const [MAX_CHARACTERS, POLL_MS] = [2 ** 20, 500];
   if (self[SYNC]) return self[SYNC]();
@@ -29,9 +29,14 @@ export const MIRROR = `(everywhere) => {
   const isOurs = (name) => String(name).startsWith(MARK);
   const names = (store) => Array.from({ length: length.call(store) }, (_, index) => key.call(store, index));
   const visible = (store) => names(store).filter((name) => !isOurs(name));
-  const entries = () => new Map(visible(tab).map((name) => [name, get(tab, name)]));
   const isToken = (name, value) =>
     !/[cx]srf/i.test(name) && (/token|refresh/i.test(name) || /(token|refresh)[^a-z]?":/i.test(value));
+  const isTabId = (name) => !isToken(name, '') && /(tab|window)[_.:-]?(id|[gu]uid)/i.test(name);
+  const isLogin = ([name, value]) => isToken(name, value) || /auth|jwt/i.test(name) || /eyJ[^.]+[.]eyJ/.test(value);
+  const entries = () => {
+    const all = visible(tab).filter((name) => !isTabId(name)).map((name) => [name, get(tab, name)]);
+    return new Map(keepsAll || all.some(isLogin) ? all : all.filter(([name]) => PREFIX + name in local));
+  };
   let seen = MARK in tab ? entries() : new Map();
 
   const pull = (takesAll) => {
@@ -44,7 +49,8 @@ export const MIRROR = `(everywhere) => {
     if (MARK in local) put(tab, MARK, epoch);
     for (const mirrored of names(local).filter((name) => name.startsWith(PREFIX))) {
       const [name, value] = [mirrored.slice(PREFIX.length), JSON.parse(get(local, mirrored))];
-      if (value === false || !(takesAll || isRestored || isToken(name, value ?? get(tab, name)))) continue;
+      if (value === false || isTabId(name)) continue;
+      if (!(takesAll || isRestored || isToken(name, value ?? get(tab, name)))) continue;
       if (put(tab, name, value)) seen.set(name, value);
     }
   };
@@ -75,17 +81,36 @@ export const MIRROR = `(everywhere) => {
       push();
     });
   };
+  // Only a proxy can hide keys from Object.keys. The browser's own methods need the store behind it.
+  const STORE = Symbol.for('psp-edge.store');
+  const storeOf = (view) => view?.[STORE] ?? view;
+  const views = new Map([local, tab].map((store) => [store, new Proxy(store, {
+    get: (_, name) => (name === STORE ? store : isOurs(name) ? undefined : store[name]),
+    set: (_, name, value) => Reflect.set(store, name, value),
+    has: (_, name) => !isOurs(name) && name in store,
+    ownKeys: () => Reflect.ownKeys(store).filter((name) => !isOurs(name)),
+  })]));
+  const viewOf = (store) => views.get(store) ?? store;
   const wrap = (owner, name, replacement) => {
     const member = Object.getOwnPropertyDescriptor(owner, name);
     const part = member.get ? 'get' : 'value';
-    const apply = (original, store, given) => replacement(() => original.apply(store, given), store, ...given);
+    const apply = (original, view, given) =>
+      replacement(() => original.apply(storeOf(view), given.map(storeOf)), storeOf(view), ...given);
     Object.defineProperty(owner, name, { ...member, [part]: new Proxy(member[part], { apply }) });
   };
   const change = (call, store, name) => {
     if (store !== local) touch();
     return isOurs(name) ? undefined : call();
   };
-  wrap(self, 'sessionStorage', change);
+  wrap(self, 'localStorage', (call) => viewOf(call()));
+  wrap(self, 'sessionStorage', (call) => viewOf(change(call)));
+  wrap(StorageEvent.prototype, 'storageArea', (call) => viewOf(call()));
+  wrap(StorageEvent.prototype, 'initStorageEvent', (call) => call());
+  self.StorageEvent = new Proxy(StorageEvent, {
+    construct: (original, given, target) => Reflect.construct(original, given.map((it) =>
+      (it?.storageArea ? Object.create(it, { storageArea: { value: storeOf(it.storageArea) } }) : it)), target),
+  });
+  wrap(Storage.prototype, 'getItem', (call, store, name) => (isOurs(name) ? null : call()));
   wrap(Storage.prototype, 'setItem', change);
   wrap(Storage.prototype, 'removeItem', change);
   wrap(Storage.prototype, 'clear', (call, store) =>
@@ -97,23 +122,23 @@ export const MIRROR = `(everywhere) => {
       event.stopImmediatePropagation();
       if (timer) push();
       pull(false);
-    } else if (event.isTrusted && event.storageArea === tab && event.key !== null) {
+    } else if (event.isTrusted && storeOf(event.storageArea) === tab && event.key !== null) {
       // Another frame of this tab has mirrored its own change.
-      seen.set(event.key, get(tab, event.key));
+      if (seen.has(event.key) || entries().has(event.key)) seen.set(event.key, get(tab, event.key));
     }
   }, true);
   addEventListener('pagehide', () => timer && push(), true);
   addEventListener('pageshow', (event) => event.persisted && pull(false), true);
-  Object.defineProperty(self, SYNC, { value: push });
+  Object.defineProperty(self, SYNC, { value: () => (push(), [...entries().keys()]) });
   const isNew = !(MARK in tab);
   push();
   pull(isNew);
 }`;
 
-/** A tab's origin and sessionStorage. It also brings the mirror up to date. */
+/** A tab's origin and sessionStorage. A mirror is brought up to date, and says which entries belong to the login. */
 export const READ_TAB = `() => {
-  self[Symbol.for('psp-edge.sync')]?.();
-  const names = Array.from({ length: sessionStorage.length }, (_, index) => sessionStorage.key(index));
+  const names = self[Symbol.for('psp-edge.sync')]?.() ??
+    Array.from({ length: sessionStorage.length }, (_, index) => sessionStorage.key(index));
   return [location.origin, names.map((name) => ({ name, value: sessionStorage.getItem(name) }))];
 }`;
 

@@ -20,6 +20,12 @@ const BLANK = /^(about:blank|data:,|(chrome|edge):\/\/new-?tab.*)$/;
 /** The contexts with a mirror, and whether all of their origins have one. */
 const mirrors = new WeakMap<BrowserContext, boolean>();
 
+/** What a mirror covers. */
+interface Reach {
+  everywhere: boolean;
+  keepsAll?: boolean;
+}
+
 /** What was read of a context. */
 export interface Reading {
   state: StorageState;
@@ -37,10 +43,13 @@ export function framesOf(context: BrowserContext): Frame[] {
     page.frames().filter((frame) => originOf(frame.url()).length > 0 && tailOf(frame.url()) === tailOf(page.url())));
 }
 
-/** Starts the mirror in present and future tabs: for all origins, or for those that `folded` has prepared. */
-export async function mirror(context: BrowserContext, { everywhere }: { everywhere: boolean }): Promise<void> {
-  const script = callOf(MIRROR, everywhere);
-  if (everywhere || !mirrors.has(context)) {
+/**
+ * Starts the mirror in present and future tabs: for all origins, or for those that `folded` has prepared. Without
+ * `keepsAll`, it takes only stored entries, and those of a tab that has a token.
+ */
+export async function mirror(context: BrowserContext, { everywhere, keepsAll = true }: Reach): Promise<void> {
+  const script = callOf(MIRROR, { everywhere, keepsAll });
+  if (!mirrors.has(context) || (everywhere && !mirrors.get(context))) {
     await context.addInitScript(script);
     mirrors.set(context, everywhere);
   }

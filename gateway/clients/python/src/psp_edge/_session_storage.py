@@ -51,10 +51,13 @@ def _frames_of(context: Any) -> list[Any]:
     ]
 
 
-async def mirror(context: Any, *, everywhere: bool) -> None:
-    """Starts the mirror in present and future tabs: for all origins, or for those that `folded` has prepared."""
-    script = call_of(MIRROR, everywhere)
-    if everywhere or context not in _mirrors:
+async def mirror(context: Any, *, everywhere: bool, keeps_all: bool = True) -> None:
+    """Starts the mirror in present and future tabs: for all origins, or for those that `folded` has prepared.
+
+    Without `keeps_all`, it takes only stored entries, and those of a tab that has a token.
+    """
+    script = call_of(MIRROR, {"everywhere": everywhere, "keepsAll": keeps_all})
+    if context not in _mirrors or (everywhere and not _mirrors[context]):
         await done(context.add_init_script(script))
         _mirrors[context] = everywhere
     for frame in _frames_of(context):
