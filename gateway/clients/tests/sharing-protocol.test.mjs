@@ -9,6 +9,7 @@ import { until } from '../../../chaos-tests/browser/cluster.mjs';
 import { PSPError } from '../js/dist/index.js';
 import { SessionApi } from '../js/dist/sharing/api.js';
 import { Transport } from '../js/dist/transport.js';
+import { Updates } from '../js/dist/sharing/updates.js';
 import { SITE, cookie, jar, storage } from './sharing/scripted.mjs';
 import { client, fail, loggedIn, psp, refresh, scripted } from './sharing/scripted-logins.mjs';
 
@@ -30,6 +31,14 @@ test('`check` marks a loaded, a saved and a refreshed login as good, and no stat
   assert.equal(await goodAfter(overtaken), '1.3');
   await assert.rejects(psp.rollback(name, '1.2'), { code: 'spent_token', sites: [SITE] });
   assert.deepEqual((await psp.rollback(name, 'last-good')).restored, { [SITE]: '1.3' });
+});
+
+test('a checked save is marked as good even if no watch has told of it', async (t) => {
+  t.mock.method(Updates.prototype, 'follow', async () => {});
+  const { name, use } = await loggedIn();
+  await use((page) => page.set({ cart: 'tea' }), { check: scripted });
+  const [{ version, goodFor }] = await psp.history(name);
+  assert.deepEqual([version, goodFor], ['1.2', [SITE]]);
 });
 
 test('a login in the middle of the work is marked as good', async () => {

@@ -150,8 +150,7 @@ test('a tab that closes, and work that throws, in the middle of a refresh cost n
   await assert.rejects(tab(async (page) => {
     await beginRefresh(page);
     await page.context().unrouteAll();
-    const closing = page.close();
-    await page.context().close();
+    const closing = Promise.all([page.close(), page.context().close()]);
     site.release();
     await closing;
     throw new Error('mine');

@@ -28,6 +28,7 @@ const title: string = await psp.use('shop', playwright, {
 const tabs: number = await psp.use(title, playwright, (shared) => shared.pages().length);
 await psp.lock('shop', { waitSeconds: tabs }, () => psp.save('shop', puppeteer, { sites: ['shop.example'], base: etag }));
 await playwright.newContext({ storageState: await psp.refresh('shop', (state) => state) });
+await psp.use('shop', await playwright.newContext(), { separate: ['app'] }, (shared) => shared.pages().length);
 // @ts-expect-error Only Playwright's browser can be shared.
 await psp.use('shop', puppeteer, () => undefined);
 

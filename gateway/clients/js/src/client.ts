@@ -17,7 +17,8 @@ import { type Connection, SessionApi } from './sharing/api.js';
 import { Sharing } from './sharing/index.js';
 import { lease, use } from './sharing/playwright/use.js';
 import type {
-  AnyContext, HeldLock, LeaseArguments, LockOptions, RefreshOptions, Renew, Report, Reported, UseArguments,
+  AnyContext, BrowserOrContext, HeldLock, LeaseArguments, LockOptions, RefreshOptions, Renew, Report, Reported,
+  UseArguments,
 } from './sharing/types.js';
 import { fileIn } from './source-files.js';
 import { encode, formatOf, isDetectable } from './sources.js';
@@ -58,10 +59,11 @@ export class PSP {
   /**
    * Runs work in a new context of a Playwright browser, with a login that other agents use at the same time. Saves what
    * has changed, closes the context, and returns what the work returns. Throws `NotLoggedInError` without a login.
+   * In place of the browser, it takes an existing context, which stays open.
    */
   async use<Context extends AnyContext, ContextOptions, Result>(
     name: string,
-    browser: { newContext(options?: ContextOptions): Promise<Context> },
+    browser: BrowserOrContext<Context, ContextOptions>,
     ...rest: UseArguments<NoInfer<Context>, NoInfer<ContextOptions>, Result>
   ): Promise<Awaited<Result>> {
     checkName(name);
@@ -75,7 +77,7 @@ export class PSP {
    */
   async lease<Context extends AnyContext, ContextOptions, Result>(
     pool: string,
-    browser: { newContext(options?: ContextOptions): Promise<Context> },
+    browser: BrowserOrContext<Context, ContextOptions>,
     ...rest: LeaseArguments<NoInfer<Context>, NoInfer<ContextOptions>, Result>
   ): Promise<Awaited<Result>> {
     if (rest.length > 1 && typeof rest[0] !== 'function') checkObject('lease', rest.at(0) ?? {}, rest.slice(2));

@@ -243,6 +243,61 @@ class TestSynchronousUse:
         shop.expect(logins=1, rotations=2)
         assert raised.value is mine
 
+    def test_a_context_that_the_block_closes_is_closed_and_saved(
+        self, browser: Browser, shop: Shop, tmp_path: Path
+    ) -> None:
+        har = tmp_path / "requests.har"
+        with PSP().use(shop.name, browser, **shop.options(context={"record_har_path": har})) as context:
+            page = shop.open(context)
+            page.evaluate("localStorage.cart = 'green-tea'")
+            context.close()
+            assert page.is_closed() and har.exists()
+        assert "green-tea" in stored(shop)
+
+    def test_a_page_has_its_own_keys_and_each_tab_its_own_id(self, browser: Browser, shop: Shop) -> None:
+        ids = set()
+        for _ in range(2):
+            with PSP().use(shop.name, browser) as context:
+                for page in (shop.open(context), shop.open(context)):
+                    ids.add(page.evaluate("sessionStorage.visit ??= Math.random()"))
+                    assert page.evaluate("[localStorage, sessionStorage].map(Object.keys)") == [["tokens"], ["visit"]]
+        assert len(ids) == 4
+
+    def test_each_agent_keeps_a_cookie_that_is_named_in_separate(self, browser: Browser, make_shop: MakeShop) -> None:
+        psp, shop = PSP(), make_shop("cookies")
+        psp.save(shop.name, [{"name": "sid", "value": "first", "domain": "127.0.0.1", "path": "/", "httpOnly": True}])
+        with psp.use(shop.name, browser, separate=["sid"]) as one, psp.use(shop.name, browser) as other:
+            other.request.get(f"{shop.url}/cookie?sid=second;HttpOnly")
+            assert one.request.get(f"{shop.url}/cookie").json()[0] == "sid=first"
+            assert "first" in stored(shop)
+        assert "second" in stored(shop)
+        with pytest.raises(PSPError, match='both name "sid"'):
+            psp.use(shop.name, browser, separate=["sid"], rotating=["sid"])
+
+    def test_an_existing_context_shares_the_login_and_stays_open(
+        self, browser: Browser, shop: Shop, tmp_path: Path
+    ) -> None:
+        psp, chromium = PSP(), browser.browser_type
+        args = ["--remote-debugging-port=0"]
+        with chromium.launch_persistent_context(tmp_path, executable_path=CHROMIUM, args=args):
+            port = (tmp_path / "DevToolsActivePort").read_text().split()[0]
+            [context] = chromium.connect_over_cdp(f"http://127.0.0.1:{port}").contexts
+            close = context.close
+            context.add_cookies([{"name": "token", "value": "of-the-mail", "url": "http://mail.localhost"}])
+            for _ in range(2):
+                with psp.use(shop.name, context) as given, psp.use(shop.name, browser) as other:
+                    assert given is context
+                    with pytest.raises(PSPError, match="in another `use`"), psp.use(shop.name, context):
+                        pytest.fail("the work has begun")
+                    page = shop.open(context)
+                    for caller in (shop.open(other), page, page):
+                        shop.control("expire")
+                        assert caller.evaluate("api()")
+                assert page.url == "about:blank"
+            assert [it.get("value") for it in context.cookies()] == ["of-the-mail"]
+            assert "of-the-mail" not in stored(shop) and context.close == close
+        shop.expect(logins=1)
+
     def test_errors_keep_their_class_and_callbacks_their_own(self, browser: Browser, shop: Shop) -> None:
         with pytest.raises(NotLoggedInError, match="`wait_for_login`") as missing, PSP().use("free", browser):
             pytest.fail("the work has begun")

@@ -26,6 +26,7 @@ const RELEASES = [
     commit: '4fa7e811',
     prints: "[ '3 orders', '3 orders', '3 orders' ]",
     shop: 'gateway/clients/tests/guides/shop.mjs',
+    followsCookies: true,
   },
 ];
 const TOOLS = ['playwright', 'playwright-core', 'puppeteer-core', 'selenium-webdriver', '@browserbasehq'];
@@ -99,6 +100,24 @@ async function shareWith(t, tree, { PSP_ENDPOINT: endpoint, PSP_API_KEY: apiKey 
   assert.deepEqual([site.counts.logins, site.counts.reuses], [1, 0]);
 }
 
+/** The same for a cookie that each page replaces, with each of the two as the agent that finds that out. */
+async function shareCookieWith(t, tree, { PSP_ENDPOINT: endpoint, PSP_API_KEY: apiKey }) {
+  const released = await import(pathToFileURL(join(tree, 'gateway/clients/js/dist/index.js')));
+  const [old, present] = [released.PSP, PSP].map((Client) => new Client({ endpoint, apiKey, onWarning() {} }));
+  const site = await startRotatingSite('page');
+  const browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
+  t.after(() => browser.close().finally(site.stop));
+  for (const [name, [one, other]] of Object.entries({ 'old-first': [old, present], 'new-first': [present, old] })) {
+    await present.save(name, await withoutBrowser({ ...site, mode: 'cookies' }).login());
+    await one.use(name, browser, {}, (first) => other.use(name, browser, {}, async (second) => {
+      const pages = [await open(first, site), await open(second, site)];
+      for (let round = 0; round < 3; round++) await Promise.all(pages.map((page) => page.reload()));
+      for (const page of pages) assert.ok(await call(page));
+    }));
+  }
+  assert.deepEqual([site.counts.rotations >= 16, site.counts.reuses], [true, 0]);
+}
+
 // FIRST_PORT gives all clusters the same ports.
 describe('the examples', { concurrency: process.env.FIRST_PORT ? 1 : 2 }, () => {
   for (const release of RELEASES) {
@@ -114,6 +133,9 @@ describe('the examples', { concurrency: process.env.FIRST_PORT ? 1 : 2 }, () => 
       for (const mode of version === '0.9.0' ? [] : MODES) {
         await t.test(`its agents share a token in ${mode} with today's`, (own) =>
           shareWith(own, tree, cluster.env, mode));
+      }
+      if (release.followsCookies) {
+        await t.test("its agents share a cookie with today's", (own) => shareCookieWith(own, tree, cluster.env));
       }
       const pages = (await readdir(join(tree, 'docs/tools'))).map((name) => `docs/tools/${name}`);
       pages.push('gateway/clients/js/README.md', 'gateway/clients/python/README.md');

@@ -55,6 +55,8 @@ export interface Found extends Reading {
   bound: string[];
   /** The hosts that a new window has sent requests to. The stored login of other hosts stays. */
   requested?: string[];
+  /** The origins whose servers have received an authorization code. */
+  redeemers?: string[];
   /** The origins of inner frames that have a token, and whether a tab may have shown their site, too. */
   framed?: { origin: string; wasShown: boolean }[];
   /** Whether a page has shown `until`, and the whole login was read. */
@@ -231,7 +233,7 @@ export async function observe(context: BrowserContext, url: string, options: Win
     : otherTabs.map((tab) => tab.url()).findLast((it) => siteAt(it) === siteAt(url));
   const ending = last === undefined ? undefined : { url: last, isPosted: trail.isPosted(last) };
   const passed = shown && trail.sitesOf(shown);
-  const { visited, requested: urls } = seenIn(requests);
+  const { visited, requested: urls, redeemers } = seenIn(requests);
   const requested = [...new Set(urls.map(hostOf))];
   const framed = framesWithoutToken(await askFrames(context, READ_FRAME), EMPTY_STATE)
     .map((origin) => ({ origin, wasShown: visited.map(siteAt).includes(siteAt(origin)) }));
@@ -245,12 +247,13 @@ export async function observe(context: BrowserContext, url: string, options: Win
     const cause = context.browser()?.isConnected() ? 'the storage could not be read' : 'the browser has ended early';
     const doubt = `${cause}, so the login may lack its last changes and its IndexedDB, or be bound to this device`;
     const state = known.over((await options.stored()).state);
-    return { state: { ...state, browserContext }, seen: [], warnings: [], bound, doubt, requested };
+    return { state: { ...state, browserContext }, seen: [], warnings: [], bound, doubt, requested, redeemers };
   }
   const missed = options.remote ? 'the login was not confirmed by' : 'the window was closed before it showed';
   const doubt = required && !shown ? `${missed} ${described(required)}` : undefined;
   const state = { ...reading.state, browserContext };
-  return { ...reading, state, bound, doubt, window, isConfirmed: Boolean(shown), framed, requested, ending, passed };
+  const isConfirmed = Boolean(shown);
+  return { ...reading, state, bound, doubt, window, isConfirmed, framed, requested, redeemers, ending, passed };
 }
 
 /** Opens a window, waits for the person, and ends the browser. */

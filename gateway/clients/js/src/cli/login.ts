@@ -8,6 +8,7 @@ import { keepingUnseen } from '../session-storage.js';
 import { checkUseOptions } from '../sharing/options.js';
 import { ignore } from '../tabs.js';
 import { hasRefreshToken } from '../sharing/credentials.js';
+import { noteRedeemed } from '../sharing/lessons.js';
 import { hostOf } from '../sharing/states.js';
 import type { StorageState } from '../types.js';
 import { launchOptions } from './chromium.js';
@@ -182,6 +183,7 @@ export async function logInByHand(
       throw new PSPError('Cancelled before the cluster confirmed the save.', { code: 'cancelled' });
     }),
   ]);
+  await noteRedeemed(api, state, found.redeemers ?? []);
   await remember(api, { found, start: home, until, sites, version, before: stored.sites });
   if (!found.isConfirmed) warnings.push('The login is unconfirmed, so try it. Only --until confirms a login.');
   // The page has shown that it needs no state of its own.

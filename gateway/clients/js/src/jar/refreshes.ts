@@ -4,6 +4,7 @@ import { invalid } from '../errors.js';
 import type { Sites } from '../sharing/api.js';
 import { matches } from '../sharing/patterns.js';
 import { siteOf } from '../sharing/states.js';
+import { hasRotatingCookie } from '../sharing/treatments.js';
 
 /** Whether a refresh has begun whose result the stored login lacks. */
 export function isBehind(sites: Sites, site: string): boolean {
@@ -13,7 +14,7 @@ export function isBehind(sites: Sites, site: string): boolean {
 /** The warning for a request whose cookie is known to rotate, so that the jar would spend it for all agents. */
 export function rotationWarning(sites: Sites, url: URL): string | undefined {
   const site = siteOf(url.hostname, sites.names);
-  if (sites.status(site).rotating.length === 0) return undefined;
+  if (!hasRotatingCookie(sites.status(site))) return undefined;
   return `${site} rotates its cookies, so a jar can log other agents out. Open, use and save the jar inside \`lock\`.`;
 }
 

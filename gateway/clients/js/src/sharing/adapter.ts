@@ -66,6 +66,8 @@ export interface Listener {
 export interface Engine extends Listener {
   /** Waits for the requests that may rotate a credential. A tab that closed earlier would lose the new one. */
   settled(): Promise<void>;
+  /** The work closes its context. The engine takes what it must save, and returns whether the context may close. */
+  closing(): Promise<boolean>;
   /** The browser has given up a request, so no response will come. Each character of `body` is one byte. */
   cancelled(url: string, body?: string): void;
   /** Runs the work's own `addCookies` or `clearCookies`, whose result is no rotation. */
@@ -89,7 +91,7 @@ export interface Adapter {
   readonly browserType: string;
   /** The same object for all adapters of one browser, which share one CDP session. It is valid after `guard`. */
   readonly browser: object;
-  /** The context for the work, if a test runner or the program has made it. */
+  /** The context for the work, if a test runner, the program or the user has made it. */
   readonly lent?: Handle;
   /** Only for a context that its owner closes after the `use`. Until then, its pages can spend no credential. */
   readonly closed?: Promise<unknown>;
@@ -101,9 +103,12 @@ export interface Adapter {
    */
   connectToTab?(): Promise<Cdp | undefined>;
   newContext(identity: Identity, state?: StorageState): Promise<Handle>;
-  /** Mirrors a context's sessionStorage, and tells the engine of requests. The events of `all` slow its pages down. */
-  observe(context: Handle, requests: 'all' | 'documents'): Promise<void>;
-  /** Lets the work's calls pass the engine. Its `context.close()` does nothing: there would be nothing left to save. */
+  /**
+   * Mirrors a context's sessionStorage, and tells the engine of requests. The events of `all` slow its pages down. In a
+   * context that is `new` to the site, any entry may become the login.
+   */
+  observe(context: Handle, requests: 'all' | 'documents', login: 'new' | 'stored'): Promise<void>;
+  /** Lets the work's calls pass the engine, until the `use` ends. */
   guard(context: Handle): void | Promise<void>;
   /** Replaces the state of some sites, or of all. */
   write(context: Handle, state: StorageState, only?: SiteChoice): Promise<void>;

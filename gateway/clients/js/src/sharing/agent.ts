@@ -1,7 +1,7 @@
 // One `use` from its start to its end: it gets a login that works, follows it during the work, and saves.
 
 import { debug } from '../debug.js';
-import { NotLoggedInError, PSPError, invalid } from '../errors.js';
+import { NotLoggedInError, PSPError } from '../errors.js';
 import { identityOf } from '../identity.js';
 import { ignore } from '../tabs.js';
 import type { Adapter, Engine, Handle } from './adapter.js';
@@ -9,13 +9,15 @@ import type { Snapshot } from './api.js';
 import { carryOut } from './calls.js';
 import { newMark } from './chromium/frames.js';
 import { Network, type Tap } from './chromium/network.js';
-import { hasRefreshToken, seemsLoggedOut } from './credentials.js';
 import { Driver } from './driver.js';
-import { type Exchange, Follower } from './follower.js';
-import { Health } from './health.js';
+import type { Exchange } from './exchange.js';
+import { Follower } from './follower.js';
+import { type Finding, Health } from './health.js';
 import { warnOfDropped } from './isolation.js';
+import { Lessons } from './lessons.js';
 import type { Lock } from './lock.js';
 import { Logins, type Parts } from './logins.js';
+import { checkBrowserType, storeOptions, warnAbout } from './preparations.js';
 import { Queue } from './queue.js';
 import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
 import { Repairs } from './repairs.js';
@@ -30,6 +32,15 @@ const UNLOCKED_TRIES = 3;
 interface Failed {
   snapshot: Snapshot;
   reason: string;
+}
+
+/** What the context has shown after the work. */
+interface Examination {
+  findings: Finding[];
+  /** Whether `check` has run. */
+  isChecked: boolean;
+  /** Why it was false. */
+  refusal?: string;
 }
 
 export class Agent {
@@ -52,21 +63,25 @@ export class Agent {
   #firstSites: string[] = [];
   /** Why a request could not be served. Nothing is saved after that. */
   #failure?: Error;
+  /** It begins after the work, or when the work closes its context. */
+  #examination?: Promise<Examination>;
 
-  constructor(readonly adapter: Adapter, { api, lock, settings }: Pick<Parts, 'api' | 'lock' | 'settings'>) {
+  constructor(
+    readonly adapter: Adapter,
+    { api, lock, settings }: Pick<Parts, 'api' | 'lock' | 'settings'>,
+  ) {
     adapter.engine = this.#engine;
     if (settings.isHosted) api.repeatsWarnings = true;
     const driver = new Driver(adapter, settings);
-    const updates = new Updates(api);
+    const updates = new Updates(api, settings);
     const reports = new Reports(api, updates.copy, lock.holder);
-    this.#parts = { api, lock, driver, settings, updates, reports, copy: updates.copy, turnLock: lock.forTurns() };
+    const lessons = new Lessons(api, updates);
+    const turnLock = lock.forTurns();
+    this.#parts = { api, lock, turnLock, driver, settings, updates, reports, lessons, copy: updates.copy };
     this.#logins = new Logins(this.#parts);
     this.#repairs = new Repairs(this.#parts, this.#logins, this.#queue);
     this.#follower = new Follower(this.#parts, { queue: this.#queue, logins: this.#logins, repairs: this.#repairs });
     this.health = new Health(this.#parts, this.#follower);
-    // `exclusive` is how a suite says that the site rotates its cookies.
-    updates.cookies.isNamed = (name) =>
-      settings.rotating.includes(name) || (settings.isExclusive && updates.copy.isIsolated);
     updates.onChange = async () => this.#tap?.widen(updates.cookies.busyDomains);
   }
 
@@ -166,6 +181,8 @@ export class Agent {
     try {
       await this.#repairs.pause;
       if (!this.#failure) await this.#follower.handle(exchange);
+      // This context stays open, so only an error ends the work's wait.
+      else if (this.#parts.settings.isExisting) await exchange.abort();
     } catch (error) {
       // A hosted browser that ends while one site waits for a person still saves the others.
       const isWaitOver = this.#parts.settings.isHosted && !this.#repairs.isWorking && error instanceof NotLoggedInError;
@@ -184,6 +201,7 @@ export class Agent {
         if (this.#repairs.isWorking && !this.#parts.settings.hasCheck) await this.health.look();
         await this.#follower.settled();
       },
+      closing: () => this.#beforeClose(),
       cancelled: (url, body) => this.#tap?.cancelled(url, body),
       changeCookies: async (change) => {
         if (this.#parts.driver.isWriting) return change();
@@ -226,7 +244,7 @@ export class Agent {
     const { api, settings } = this.#parts;
     api.id = undefined;
     const snapshot = await this.#logins.loadResumed();
-    this.#checkBrowserType();
+    checkBrowserType(this.#parts, this.#logins);
     const reason = settings.isHosted ? undefined : this.#logins.problemOf(snapshot);
     debug?.(`"${api.name}": loaded version ${snapshot.version}${reason ? `, but ${reason}` : ''}`);
     this.#creates = reason !== undefined;
@@ -234,21 +252,13 @@ export class Agent {
     api.id = snapshot.sites.body.id;
     await this.#queue.run(() => this.#fill());
     // The type of a wrapped browser is known only now.
-    this.#checkBrowserType();
-    this.#warnAbout(snapshot, reason === undefined);
-    await this.#configure();
+    checkBrowserType(this.#parts, this.#logins);
+    warnAbout(this.#parts, this.#logins, { snapshot, isStored: reason === undefined });
+    await storeOptions(this.#parts, this.#logins);
     const refusal = await (settings.hasCheck ? this.#check() : this.#probeBeforeTest());
     if (refusal === undefined) return void (await this.#logins.reportGood());
     api.id = undefined;
     return { snapshot, reason: refusal };
-  }
-
-  /** Refuses a refresh pattern outside Chromium. */
-  #checkBrowserType(): void {
-    const [{ api, settings }, { browserType }, [pattern]] = [this.#parts, this.adapter, this.#logins.patterns];
-    if (pattern === undefined || browserType === 'chromium' || settings.isExclusive) return;
-    throw invalid(`Session "${api.name}" cannot share the refresh "${pattern}" in ${browserType}: ` +
-      'that browser could send a spent token. Use Chromium, or pass `exclusive`.');
   }
 
   /** A test that logs out at the site saves nothing. So the next one must find out that `login` has to run. */
@@ -257,23 +267,6 @@ export class Agent {
     if (!settings.isIsolated || !settings.hasLogin || !ownCheck || count > 0) return undefined;
     const finding = await this.#unlessFailed(() => this.health.probe(ownCheck));
     return finding?.verdict?.status === 'needs_login' ? REASONS.probe : undefined;
-  }
-
-  #warnAbout({ state, sites, warnings }: Snapshot, isStored: boolean): void {
-    const [{ api, copy, settings }, { browserType }] = [this.#parts, this.adapter];
-    if (isStored && settings.isUnverified && !settings.isVisit && seemsLoggedOut(state)) {
-      api.warn(`No stored cookie looks like a credential, so the work may begin logged out. ${ADVICE.verify}`);
-    }
-    for (const host of sites.body.id ? (settings.sites ?? []) : []) {
-      if (sites.anyInGroup(copy.siteOf(host), ({ stored }) => stored)) continue;
-      api.warn(`\`sites\` has ${host}, but the session has nothing of that site. Check its spelling.`);
-    }
-    const rotates = hasRefreshToken(state) || sites.names.some((site) => sites.status(site).rotating.length > 0);
-    if (rotates && browserType !== 'chromium' && !settings.isExclusive) {
-      api.warn(`Rotations are not shared in ${browserType}. Use Chromium, or \`exclusive\` in every agent.`);
-    }
-    const failures = isStored && !settings.hasCheck && !settings.isVisit ? this.#logins.failures : [];
-    for (const warning of [...failures, ...warnings]) api.warn(warning);
   }
 
   /** Gives the context the stored login, and begins to follow it. */
@@ -304,6 +297,7 @@ export class Agent {
   async #recover(failed: Failed, isLast: boolean): Promise<Failed | 'again'> {
     const { api, lock, copy, settings } = this.#parts;
     const cause = failed.reason.startsWith(REASONS.check) || failed.reason === REASONS.probe ? 'check' : undefined;
+    if (cause) await this.#noteEnded();
     const confirm = async () => {
       const snapshot = await this.#logins.load();
       const isUnchanged = cause !== undefined && !copy.isOutdated(this.#logins.home);
@@ -327,20 +321,6 @@ export class Agent {
       await this.#logins.logIn(held, snapshot);
     });
     return 'again';
-  }
-
-  /** Stores the given pattern and group, so that they also hold for agents that name none. */
-  async #configure(): Promise<void> {
-    const { api, copy, settings: { refresh, group } } = this.#parts;
-    const { home } = this.#logins;
-    if (!copy.sites.body.id) return;
-    if (refresh !== undefined && home !== undefined && !copy.sites.status(home).refresh.includes(refresh)) {
-      copy.sites = await api.configure(home, { refresh: [refresh] });
-    }
-    const [first, ...others] = group.map((host) => copy.siteOf(host));
-    if (first !== undefined && !others.every((site) => copy.groupOf(first).includes(site))) {
-      copy.sites = await api.configure(first, { group });
-    }
   }
 
   async #check(): Promise<string | undefined> {
@@ -401,9 +381,16 @@ export class Agent {
     return this.health.judge(mayProbe ? beforeProbe : undefined).catch(() => []);
   }
 
+  /** `check` is false, perhaps because another agent has spent a cookie that was kept separate. */
+  #noteEnded(): Promise<void> {
+    const { home } = this.#logins;
+    return this.#parts.lessons.conclude(home === undefined ? this.#parts.copy.sites.names : [home]);
+  }
+
   /** Failed work may have been logged out. Its state is not saved, so a probe can try the stored one. */
   async #diagnose(): Promise<void> {
     this.#repairs.end();
+    if (this.#examination) return this.health.tell((await this.#examination).findings);
     await this.#follower.flush();
     const findings = await this.#judge(async (site) => {
       await this.#parts.driver.unload();
@@ -424,33 +411,56 @@ export class Agent {
     }
   }
 
-  async #checkAndSave(): Promise<void> {
-    const { api, copy, driver, settings, updates } = this.#parts;
-    const logins = this.#logins;
+  /** Does all that needs the browser. Whether anything is saved still depends on the end of the work. */
+  async #beforeClose(): Promise<boolean> {
+    const { copy, driver, updates } = this.#parts;
+    // `check` could get no turn while a callback of `refresh` has the lock.
+    if (!this.#repairs.isWorking || this.renewals > 0) return false;
+    this.#repairs.end();
+    await (this.#examination ??= this.#examine()).catch(ignore);
+    await updates.alone(async () => {
+      if (!copy.isIsolated) await driver.freeze();
+      updates.jar = undefined;
+    });
+    return true;
+  }
+
+  async #examine(): Promise<Examination> {
+    const { copy, driver, settings, updates } = this.#parts;
     await this.#follower.flush();
     const findings = await this.#judge(ignore);
     if (copy.isIsolated) {
       await this.#follower.seal();
-      await this.health.tell(findings);
-      return warnOfDropped(this.#parts);
+      await warnOfDropped(this.#parts);
+      return { findings, isChecked: false };
     }
     // Outside Chromium, a page that goes on running could rotate an exclusive agent's cookie after the save.
     if (settings.isExclusive) await driver.unload();
-    const hasChanges = () => updates.alone(async () =>
-      changedSites(this.#parts, logins, await driver.read()).length > 0);
-    const { hasNewCookie } = this.#follower.rotations;
-    const isChecked = settings.hasCheck && (logins.isUnchecked || hasNewCookie || (await hasChanges()));
+    const hasChanges = () =>
+      updates.alone(async () => changedSites(this.#parts, this.#logins, await driver.read()).length > 0);
+    const isUnsure = this.#logins.isUnchecked || this.#follower.rotations.hasNewCookie;
+    const isChecked = settings.hasCheck && (isUnsure || (await hasChanges()));
     const refusal = isChecked ? await this.#check() : undefined;
     await this.#follower.seal();
+    return { findings, isChecked, refusal };
+  }
+
+  async #checkAndSave(): Promise<void> {
+    const { api, copy, lessons, settings } = this.#parts;
+    const logins = this.#logins;
+    const { findings, isChecked, refusal } = await (this.#examination ??= this.#examine());
+    if (copy.isIsolated) return this.health.tell(findings);
     if (this.#failure) return;
     if (refusal !== undefined) {
+      await this.#noteEnded();
       const { version } = await logins.load();
       if (copy.doubtful.size === 0 && !copy.isOutdated(logins.home)) await logins.reportBroken('check', version);
-      throw notLoggedIn(api.name, logins.home, refusal, hasNewCookie ? ADVICE.undo : ADVICE.stays);
+      const advice = this.#follower.rotations.hasNewCookie ? ADVICE.undo : ADVICE.stays;
+      throw notLoggedIn(api.name, logins.home, refusal, advice);
     }
     if (isChecked || !settings.hasCheck) await this.#queue.run(() => this.#save(isChecked ? 'checked' : 'unchecked'));
     if (isChecked) await logins.reportGood();
-    await Promise.all([this.health.tell(findings), this.#follower.rotations.tellSteady()]);
+    await Promise.all([this.health.tell(findings), lessons.tellAll()]);
   }
 
   async #save(trust: Trust): Promise<string[]> {

@@ -38,7 +38,7 @@ export interface SiteStatus {
   isLastGood?: boolean;
   refresh: string[];
   group: string[];
-  /** The names of the cookies that were seen to rotate on ordinary requests, and of those that were seen to stay. */
+  /** What agents have found out about the site's credentials. `treatments.ts` reads both lists. */
   rotating: string[];
   steady: string[];
   ends?: string;

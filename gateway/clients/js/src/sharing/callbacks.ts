@@ -8,6 +8,7 @@ import type { Adapter, Begun, Handle } from './adapter.js';
 import type { Driver } from './driver.js';
 import type { Settings } from './options.js';
 import { endpointOf } from './patterns.js';
+import { purposeOf } from './protocol/requests.js';
 import { redacted } from './reasons.js';
 import { hostOf } from './states.js';
 
@@ -34,8 +35,14 @@ export interface NewLogin {
   requested: string[];
   /** The localStorage that the tabs' inner frames have seen. A browser that partitions it leaves it out of `state`. */
   framed: StorageState['origins'];
+  /** The origins whose servers have received an authorization code. */
+  redeemers?: string[];
   /** Whether a request had a `DPoP` header. */
   usesProofs: boolean;
+}
+
+function redeemsCode({ url, isVisit }: Begun): boolean {
+  return isVisit && purposeOf({ url, method: 'GET', headers: {}, body: '' }, []).isSilent;
 }
 
 /** What the requests of a login tell about it. */
@@ -43,6 +50,7 @@ export function seenIn(requests: Begun[]): Omit<NewLogin, 'state' | 'framed'> {
   return {
     visited: requests.filter(({ isVisit }) => isVisit).map(({ url }) => hostOf(url)),
     requested: [...new Set(requests.filter(({ type }) => type !== 'script').map(({ url }) => endpointOf(url)))],
+    redeemers: requests.filter(redeemsCode).map(({ url }) => new URL(url).origin),
     usesProofs: requests.some(({ headers }) => 'dpop' in headers),
   };
 }
@@ -81,7 +89,7 @@ export class Callbacks {
     // A navigation or a capture in the middle of a refresh would keep the spent token.
     const rest = (quietMs = QUIET_MS) => traffic.rest(context, quietMs);
     try {
-      await adapter.observe(context, 'all');
+      await adapter.observe(context, 'all', 'new');
       const tab = await adapter.newTab(context);
       await this.#visit(tab, guess);
       await this.#run('login', tab);

@@ -2,8 +2,8 @@
 
 import type { Cookie } from '../types.js';
 import type { ApiCall, SiteRequest } from './adapter.js';
-import type { Exchange } from './follower.js';
-import { isSentTo } from './protocol/cookies.js';
+import type { Exchange } from './exchange.js';
+import { isSentTo } from './protocol/families.js';
 
 /** Returns whether the call was sent. `handle` may return before its response, as for a long poll. */
 export async function carryOut(call: ApiCall, jar: Cookie[], handle: (exchange: Exchange) => Promise<void>) {

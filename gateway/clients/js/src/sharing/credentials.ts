@@ -34,8 +34,11 @@ export const isRefreshToken = ({ name, value }: Field) => isRefreshName(name) &&
 export const isOpaque = (value: string) =>
   value.length >= SECRET_LENGTH && !/\s|:\/\//.test(value) && !isTrivial(value);
 
+/** Whether a cookie's name is that of a CDN, a bot filter or a load balancer. */
+export const isInfrastructure = (name: string) => INFRASTRUCTURE.has(name);
+
 export function isCredentialCookie({ name, value, httpOnly }: Cookie): boolean {
-  if (value === '' || INFRASTRUCTURE.has(name)) return false;
+  if (value === '' || isInfrastructure(name)) return false;
   return httpOnly || /^__(host-)?http-/i.test(name) || isRefreshName(name) || JWT.test(value);
 }
 

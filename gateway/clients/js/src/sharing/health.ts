@@ -9,7 +9,7 @@ import { losesLogin } from './credentials.js';
 import { type Check, causeOf } from './explain.js';
 import type { Follower } from './follower.js';
 import type { Parts } from './logins.js';
-import { isFollowed } from './protocol/cookies.js';
+import { isFollowed } from './protocol/families.js';
 import { isElsewhere, isUnproven, recordOf } from './protocol/hosts.js';
 import { type Background, type Verdict, type Visit, isSamePage, verdictOf } from './protocol/witness.js';
 import { fixFor } from './reasons.js';
@@ -141,6 +141,8 @@ export class Health {
 
   /** Reports findings, and stores the page of a host that has none. A failure of that does not fail the work. */
   async tell(findings: Finding[]): Promise<void> {
+    const ended = findings.filter(({ verdict }) => verdict?.status === 'needs_login');
+    await this.#parts.lessons.conclude(ended.map(({ visit }) => visit.site));
     for (const finding of findings) {
       await this.#tell(finding).catch((error: Error) => {
         if (!hasCode(error, 'forbidden')) this.#parts.api.warn(`The login's health was not reported. ${error.message}`);

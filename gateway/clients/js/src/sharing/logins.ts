@@ -12,6 +12,7 @@ import { changes } from './changes.js';
 import { credentialsOf, framesWithoutToken, hasPortableKey } from './credentials.js';
 import type { Driver } from './driver.js';
 import { type Cause, type Check, explain } from './explain.js';
+import { type Lessons, noteRedeemed } from './lessons.js';
 import type { Held, Lock } from './lock.js';
 import type { Settings } from './options.js';
 import { matches } from './patterns.js';
@@ -40,6 +41,7 @@ export interface Parts {
   copy: WorkingCopy;
   driver: Driver;
   reports: Reports;
+  lessons: Lessons;
   settings: Settings;
 }
 
@@ -222,6 +224,7 @@ export class Logins {
     const isAlone = sitesIn(failed.state, copy.known).every((it) => sites.includes(it)) && isSame(joint, state);
     const whole = isAlone ? { state, warnings: [] } : besideOthers(joint, failed.state);
     if ((await api.save(token, whole.state, save)).kept.length > 0) throw refuse(REASONS.loginSpent);
+    await noteRedeemed(api, state, login.redeemers ?? []);
     for (const warning of whole.warnings) api.warn(warning);
     for (const origin of framesWithoutToken(login.framed, partOf(state, copy.within(sites)))) api.warn(inFrame(origin));
     const { page = '' } = login;

@@ -9,7 +9,7 @@ const DAY_SECONDS = 86_400;
 const USE_OPTIONS = {
   sites: 'object', group: 'object', refresh: 'string', check: 'function', login: 'function', url: 'string',
   create: 'boolean', exclusive: 'boolean', waitForLogin: 'number', context: 'object', lock: 'object', save: 'string',
-  rotating: 'object',
+  rotating: 'object', separate: 'object',
 };
 
 export function checkSeconds(name: string, value: number, least = 0, most = DAY_SECONDS): void {
@@ -37,7 +37,7 @@ export function checkOptions(options: unknown, types: Record<string, string>): v
   for (const [name, value] of Object.entries(options)) {
     if (!types[name]) throw invalid(`There is no option \`${name}\`: use ${Object.keys(types).join(', ')}.`);
     if (value !== undefined && typeof value !== types[name]) {
-      const wanted = ['sites', 'group', 'rotating'].includes(name) ? 'array' : types[name];
+      const wanted = ['sites', 'group', 'rotating', 'separate'].includes(name) ? 'array' : types[name];
       throw invalid(`The option \`${name}\` is of type ${typeof value}: pass a value of type ${wanted}.`);
     }
   }
@@ -55,18 +55,32 @@ export function checkUseOptions(options: UseOptions<never>): void {
   if (options.url !== undefined && !(/^https?:\/\//i.test(options.url) && URL.canParse(options.url))) {
     throw invalid('`url` must begin with http:// or https://.');
   }
-  const { save = 'all', rotating = [] } = options;
+  const { save = 'all', rotating = [], separate = [] } = options;
   if (!['all', 'rotations'].includes(save)) throw invalid(`\`save\` is "${save}": use "all" or "rotations".`);
-  if (!Array.isArray(rotating) || rotating.some((name) => typeof name !== 'string')) {
-    throw invalid('`rotating` is invalid: pass a list with the names of cookies.');
+  for (const [option, names] of Object.entries({ rotating, separate })) {
+    if (!Array.isArray(names) || names.some((name) => typeof name !== 'string')) {
+      throw invalid(`\`${option}\` is invalid: pass a list with the names of cookies.`);
+    }
   }
+  const both = separate.find((name) => rotating.includes(name));
+  if (both !== undefined) throw invalid(`\`rotating\` and \`separate\` both name "${both}": remove it from one.`);
   if (options.context && 'storageState' in options.context) {
     throw invalid('`context` must not have a storageState: the session is the state. Save yours under the name first.');
   }
 }
 
 /** What the options do not show once they have left Python. */
-export type Traits = Record<'hasCheck' | 'hasLogin' | 'isLent', boolean> & { isTest?: boolean; isHosted?: boolean };
+export interface Traits {
+  hasCheck: boolean;
+  hasLogin: boolean;
+  /** A test runner or the program has made the context, and closes it. */
+  isLent: boolean;
+  /** The user has given a context. It may have other sites, and stays open. */
+  isExisting?: boolean;
+  isTest?: boolean;
+  isHosted?: boolean;
+}
+
 export type Settings = ReturnType<typeof settingsOf>;
 
 /** What the engine needs to know of checked options. Sites are given by hosts. The callbacks stay with the adapter. */
@@ -92,5 +106,6 @@ export function settingsOf(options: UseOptions<never, { baseURL?: string; userAg
     /** Whether the work only visits the login's own page, whatever its health. */
     isVisit: false,
     rotating: options.rotating ?? [],
+    separate: options.separate ?? [],
   };
 }

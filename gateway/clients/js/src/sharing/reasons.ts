@@ -5,6 +5,8 @@ import { NotLoggedInError } from '../errors.js';
 import { PROGRAM } from '../program.js';
 import { loginCommand } from './explain.js';
 
+const MAX_NAMED_ENTRIES = 5;
+
 export const REASONS = {
   missing: 'no login is stored',
   gone: 'nothing of the login is left',
@@ -31,7 +33,7 @@ export const ADVICE = {
   create: 'If the work logs in itself, pass `create`.',
   verify: 'Pass `login` or `check` to prevent that.',
   ownLogin: 'Each agent must log in by itself, outside `use`.',
-  keepAll: 'To keep the changes of all agents, use `exclusive` in each.',
+  keepAll: 'To keep the storage of all agents, use `exclusive` in each.',
   goBack: 'If it was deleted, `undelete` it before a new login takes its name. ' +
     'After a logged-out save, `rollback` to `last-good`.',
   stays: 'The stored login stays as it was.',
@@ -49,6 +51,22 @@ export function redacted(url: string): string {
 export function notSent({ method, url }: { method: string; url: string }): string {
   return `The request ${method} ${masked(url)} was not sent: another agent has replaced the login, so its tab was ` +
     'loaded again with the new one. Repeat that step.';
+}
+
+/** Says which entries a warning is about, and that the site itself has lost nothing. */
+export function onlyStorage(entries: { kind: string; name: string }[]): string {
+  const all = entries.map(({ kind, name }) => `${kind === 'cookies' ? 'cookie' : kind} ${JSON.stringify(name)}`);
+  const rest = all.length - MAX_NAMED_ENTRIES;
+  const names = all.slice(0, MAX_NAMED_ENTRIES).join(', ') + (rest > 0 ? ` and ${rest} more` : '');
+  return `This concerns only browser storage${names && ` (${names})`}. What the work did at the site still holds, ` +
+    `so do not repeat it. ${ADVICE.keepAll}`;
+}
+
+/** The warning for a cookie that has turned out to work only once. */
+export function nowShared(login: string, { site, name }: { site: string; name: string }): string {
+  return `${site} has refused a value of the cookie "${name}" that it had replaced for another agent, so agents ` +
+    'share that cookie from now on. The site may need one new login. If each agent must keep its own, run ' +
+    `\`${PROGRAM} forget ${login} ${name}\`, or name the cookie in \`separate\`.`;
 }
 
 /** The warning for a token in another site's frame that was not saved. */

@@ -4,9 +4,9 @@ import { debug } from '../debug.js';
 import { ignore } from '../tabs.js';
 import { keepsLogin } from './credentials.js';
 import type { Logins, Parts } from './logins.js';
-import { changedPlaces, hasOwnChanges } from './protocol/merge.js';
+import { changedPlaces, ownChanges } from './protocol/merge.js';
 import type { Queue } from './queue.js';
-import { ADVICE, notLoggedIn } from './reasons.js';
+import { ADVICE, notLoggedIn, onlyStorage } from './reasons.js';
 import { isSame, partOf } from './states.js';
 
 /** Logins or restores with no good refresh between them. More would repeat without end. */
@@ -107,17 +107,17 @@ export class Repairs {
       return false;
     }
     const state = await driver.read();
-    const isLost = (site: string) =>
-      (this.#logins.wanted?.includes(site) ?? true) && hasOwnChanges(site, state, copy, tokens);
-    const lost = this.isWorking ? sites.filter(isLost) : [];
+    const saved = this.isWorking ? sites.filter((site) => this.#logins.wanted?.includes(site) ?? true) : [];
+    const lost = saved.map((site) => ({ site, entries: ownChanges(site, state, copy, tokens) }))
+      .filter(({ entries }) => entries.length > 0);
     // The work has saved this login itself.
     const isOwn = changedPlaces(partOf(state, has), base).length > 0 && !keepsLogin(stored, base) &&
       keepsLogin(stored, partOf(state, has));
     if (!isOwn) await driver.restore(copy.given, { sites, known: copy.known });
     updates.restored(sites);
-    for (const site of isOwn ? [] : lost) {
+    for (const { site, entries } of isOwn ? [] : lost) {
       api.warn(`The work's unsaved changes to ${site} are lost: a page needed a newer login, so the stored cookies ` +
-        `and storage were restored. Repeat the changes. ${ADVICE.keepAll}`);
+        `and storage were restored. ${onlyStorage(entries)}`);
     }
     return !isOwn;
   }

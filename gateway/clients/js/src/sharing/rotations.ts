@@ -9,9 +9,10 @@ import type { Cookie, StorageState } from '../types.js';
 import type { Held } from './lock.js';
 import type { Parts } from './logins.js';
 import { type SiteAnswer, stamped, successorIn } from './protocol/answers.js';
-import { type Change, type Observation, familyName } from './protocol/cookies.js';
+import type { Observation, Observed } from './protocol/cookies.js';
+import type { Change } from './protocol/families.js';
 import type { Refresh } from './protocol/tokens.js';
-import { type Entries, cookieEntry, entriesOf, hostOf, ownerOf, withEntries } from './states.js';
+import { type Entries, cookieEntry, entriesOf, hostOf, withEntries } from './states.js';
 
 /** How long a page may take to store a response, and how long if another of its requests waits for a turn. */
 const [STORE_MS, HURRIED_STORE_MS] = [2_000, 200];
@@ -41,8 +42,6 @@ export class Rotations {
   #served?: Served;
   /** The last stored response, while no page has been seen to store it. */
   #unshown?: Served;
-  /** The cookies that the server has been told of. */
-  readonly #told = new Set<Cookie>();
 
   constructor(parts: Parts) {
     this.#parts = parts;
@@ -50,6 +49,11 @@ export class Rotations {
 
   get hasUnsaved(): boolean {
     return this.#observations.length > 0 || this.#served !== undefined;
+  }
+
+  /** Whether that includes a refresh. */
+  get hasUnsavedRefresh(): boolean {
+    return this.#served !== undefined;
   }
 
   /** Whether that is more than the longer life of a cookie. */
@@ -75,14 +79,15 @@ export class Rotations {
 
   /** Stores everything that is noted. After an error, it is still noted. */
   async store(held: Held, isAwaited: () => boolean): Promise<void> {
-    const { updates } = this.#parts;
+    const { lessons, updates } = this.#parts;
     const [observations, served] = [[...this.#observations], this.#served];
     if (!this.hasUnsaved) return;
     await updates.alone(async () => {
       const jar = (await updates.jar?.cookies().catch(ignore)) ?? updates.copy.base.cookies;
       const cookies = updates.cookies.observe(jar, observations, !served?.refresh.purpose.mayRefresh);
       this.hasNewCookie ||= cookies.hasRotated;
-      await this.#tellRotating();
+      for (const observation of observations) updates.cookies.judge(jar, observation, Date.now());
+      await lessons.tellUrgent();
       const isLate = served?.generation !== undefined;
       if (served && !isLate) await this.#storeAnswer(held, served, cookies);
       await this.#save(held, cookies, served, () => isLate || isAwaited());
@@ -92,35 +97,7 @@ export class Rotations {
     if (this.#served === served) this.#served = undefined;
   }
 
-  /** Tells the server which cookies need no turn, so that later agents do not try them again. */
-  async tellSteady(): Promise<void> {
-    const { copy, cookies } = this.#parts.updates;
-    const isNew = (cookie: Cookie) => {
-      const { rotating, steady } = copy.sites.status(copy.siteOf(ownerOf(cookie)));
-      return ![...rotating, ...steady].includes(familyName(cookie));
-    };
-    await this.#tell('steady', cookies.steady.filter(isNew));
-  }
-
-  async #tellRotating(): Promise<void> {
-    const { copy, cookies } = this.#parts.updates;
-    const untold = [...cookies.rotating.values()].filter((cookie) => !this.#told.has(cookie) &&
-      !copy.sites.status(copy.siteOf(ownerOf(cookie))).rotating.includes(familyName(cookie)));
-    for (const cookie of untold) this.#told.add(cookie);
-    await this.#tell('rotating', untold);
-  }
-
-  /** An older server refuses these lists. Then each agent finds out by itself. */
-  async #tell(list: 'rotating' | 'steady', cookies: Cookie[]): Promise<void> {
-    const { api, updates: { copy } } = this.#parts;
-    const siteOf = (cookie: Cookie) => copy.siteOf(ownerOf(cookie));
-    for (const site of new Set(cookies.map(siteOf))) {
-      const names = cookies.filter((it) => siteOf(it) === site).map(familyName);
-      copy.sites = (await api.configure(site, { [list]: names }).catch(ignore)) ?? copy.sites;
-    }
-  }
-
-  async #storeAnswer({ token }: Held, served: Served, cookies: Change & { hasRotated: boolean }): Promise<void> {
+  async #storeAnswer({ token }: Held, served: Served, cookies: Observed): Promise<void> {
     const { api, settings, updates } = this.#parts;
     const { copy, tokens } = updates;
     const { refresh, sent, answer, atMs } = served;
@@ -136,7 +113,9 @@ export class Rotations {
       await api.resume(token, site);
     }
     const set = [...cookies.entries.values()].map(({ item }) => item as Cookie);
-    const stored = stamped(answer, { ...notes, at: String(atMs) }, set);
+    // A replay would leave another agent without the token that stays with this one.
+    const call = cookies.hasKeptToken ? undefined : notes.call;
+    const stored = stamped(answer, { ...notes, call, at: String(atMs) }, set);
     await api.beginRefresh(token, site, copy.sites.status(site).generation);
     served.generation = copy.answered(site, await api.storeAnswer(token, site, stored));
     tokens.learn(site, [{ ...stored, generation: served.generation }]);
@@ -144,11 +123,16 @@ export class Rotations {
 
   /** What the context has of a refresh's login. Only the driver reads databases, and origins that no tab shows. */
   async #read({ holder, request }: Refresh, isLate: boolean): Promise<StorageState | undefined> {
-    const { driver, updates: { copy, jar } } = this.#parts;
+    const {
+      driver,
+      updates: { copy, jar },
+    } = this.#parts;
     const { origins } = copy.part(copy.base, holder);
     if (!jar || isLate || origins.some(({ indexedDB }) => indexedDB?.length)) return driver.read();
-    const wanted = new Set([...origins.map(({ origin }) => origin), request.headers.origin ??
-      new URL(request.url).origin]);
+    const wanted = new Set([
+      ...origins.map(({ origin }) => origin),
+      request.headers.origin ?? new URL(request.url).origin,
+    ]);
     const [cookies, shown] = await Promise.all([jar.cookies(), jar.storage([...wanted])]);
     return { cookies, origins: shown.map(unfolded) };
   }
@@ -180,13 +164,16 @@ export class Rotations {
     if (shown) return { ...shown, isShown: true, isCurrent: true };
     const entries = tokens.substituted(refresh, sent, answer);
     const { generation, savedGeneration } = copy.sites.status(refresh.site);
-    const isCurrent = entries.size > 0 || successorIn(answer) === undefined ||
-      generation - savedGeneration >= MAX_UNSAVED;
+    const isCurrent =
+      entries.size > 0 || successorIn(answer) === undefined || generation - savedGeneration >= MAX_UNSAVED;
     return { entries, places: [...entries.keys()], isShown: false, isCurrent };
   }
 
   async #save(held: Held, cookies: Change, served: Served | undefined, isAwaited: () => boolean): Promise<void> {
-    const { api, updates: { copy, tokens } } = this.#parts;
+    const {
+      api,
+      updates: { copy, tokens },
+    } = this.#parts;
     const site = served?.refresh.site ?? '';
     const isNewest = served && served.generation === copy.sites.status(site).generation;
     const storage = isNewest ? await this.#storageAfter(served, isAwaited) : undefined;
@@ -198,8 +185,12 @@ export class Rotations {
     const removed = new Map(copy.stored.state.cookies.map(cookieEntry).map((it) => [it.place, it]));
     const hosts = places.flatMap((place) => (entries.get(place) ?? removed.get(place))?.host ?? []);
     const sites = copy.sites.withGroups([...hosts.map((host) => copy.siteOf(host)), ...(storage ? [site] : [])]);
-    const generations = new Map(sites.map((it) =>
-      [it, copy.sites.status(it)[it === site && storage?.isCurrent ? 'generation' : 'savedGeneration']]));
+    const generations = new Map(
+      sites.map((it) => [
+        it,
+        copy.sites.status(it)[it === site && storage?.isCurrent ? 'generation' : 'savedGeneration'],
+      ]),
+    );
     const state = withEntries(copy.stored.state, entries, places);
     const save = { sites, generations, base: copy.stored.version, isRotation: true, releases: !held.isBorrowed };
     const { version, kept, isReleased } = await api.save(held.token, state, save);

@@ -45,8 +45,10 @@ export interface UseOptions<Page = unknown, ContextOptions = object> {
    * health. Default: `all`, but `rotations` in the test fixtures.
    */
   save?: 'all' | 'rotations';
-  /** The names of cookies that the site rotates. `save: 'rotations'` keeps a new value of no other unknown cookie. */
+  /** The names of cookies that the site spends, whatever they look like. Agents share them, in turns. */
   rotating?: string[];
+  /** The names of cookies of which each agent keeps its own, as with a file. It is stored with the site. */
+  separate?: string[];
   /** Options for `browser.newContext`, except `storageState`. Service workers are blocked unless they allow them. */
   context?: ContextOptions;
   lock?: LockOptions;
@@ -56,6 +58,11 @@ export interface UseOptions<Page = unknown, ContextOptions = object> {
 export interface AnyContext {
   newPage(): Promise<unknown>;
 }
+
+/** Where `use` and `lease` run: in a new context of a Playwright browser, or in a context that stays open. */
+export type BrowserOrContext<Context, ContextOptions> =
+  | { newContext(options?: ContextOptions): Promise<Context> }
+  | { addCookies: unknown; newPage(): Promise<{ context(): Context }> };
 
 /** The arguments of `use` after the browser. */
 export type UseArguments<Context extends AnyContext, ContextOptions, Result> =

@@ -8,6 +8,7 @@ import { changes } from './changes.js';
 import type { StoredAnswer } from './protocol/answers.js';
 import { Cookies } from './protocol/cookies.js';
 import { WorkingCopy } from './protocol/copy.js';
+import type { CookieOptions } from './protocol/credential-table.js';
 import { Tokens } from './protocol/tokens.js';
 import { type Sight, Witness } from './protocol/witness.js';
 import { Queue } from './queue.js';
@@ -33,7 +34,7 @@ function isNewer(version: string, than: string): boolean {
 export class Updates {
   readonly copy = new WorkingCopy();
   readonly tokens = new Tokens(this.copy);
-  readonly cookies = new Cookies(this.copy);
+  readonly cookies: Cookies;
   readonly witness = new Witness(this.copy);
   /** Set while the context is followed. */
   jar?: Jar;
@@ -48,8 +49,9 @@ export class Updates {
   #month?: number;
   #update?: Promise<unknown>;
 
-  constructor(api: SessionApi) {
+  constructor(api: SessionApi, options: CookieOptions) {
     this.#api = api;
+    this.cookies = new Cookies(this.copy, options);
   }
 
   /** Runs a task while neither the copy nor the browser's cookies are updated. */
@@ -66,7 +68,10 @@ export class Updates {
   async load({ sites, state }: Partial<Granted> = {}): Promise<Snapshot> {
     const { copy, tokens } = this;
     const [earlier, month] = [copy.stored, new Date().getUTCMonth()];
-    const isGiven = sites && month === this.#month && sites.body.id === earlier.sites.body.id &&
+    const isGiven =
+      sites &&
+      month === this.#month &&
+      sites.body.id === earlier.sites.body.id &&
       (state || sites.body.version === earlier.version);
     const snapshot = isGiven
       ? { ...earlier, sites, state: state ?? earlier.state, version: sites.body.version }
@@ -77,7 +82,10 @@ export class Updates {
     for (const site of unread) {
       // A later response belongs to the next snapshot.
       const { generation } = snapshot.sites.status(site);
-      answers.set(site, (await this.#answers(site)).filter((it) => it.generation <= generation));
+      answers.set(
+        site,
+        (await this.#answers(site)).filter((it) => it.generation <= generation),
+      );
     }
     copy.learn(snapshot, answers);
     for (const [site, list] of answers) if (!copy.superseded.has(site)) tokens.learn(site, list);
@@ -90,8 +98,8 @@ export class Updates {
   /** Reads a site's stored responses once. A saved state can hide a token that one of them has spent. */
   async readAnswers(site: string): Promise<void> {
     const { copy, tokens } = this;
-    const isUseful = tokens.generationOf(site) === 0 && !copy.superseded.has(site) &&
-      copy.sites.status(site).generation > 0;
+    const isUseful =
+      tokens.generationOf(site) === 0 && !copy.superseded.has(site) && copy.sites.status(site).generation > 0;
     if (isUseful) tokens.learn(site, await this.#answers(site));
   }
 
@@ -153,6 +161,7 @@ export class Updates {
   /** Notes that the context has these sites as they are stored, or all. */
   restored(sites?: string[]): void {
     this.copy.restored(sites);
+    this.cookies.restored(sites);
     this.tokens.forget(sites);
     this.witness.forget(sites);
   }

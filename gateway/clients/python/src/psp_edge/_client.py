@@ -28,7 +28,19 @@ from ._sharing.pool import Pool
 from ._sharing.runtime import Blocking
 from ._source_files import resolve
 from ._transport import send
-from ._types import Browser, Context, Format, HeldLock, Loaded, LockOptions, Reported, Saved, SaveFormat, State
+from ._types import (
+    Browser,
+    Context,
+    Format,
+    HeldLock,
+    Loaded,
+    LockOptions,
+    OpenContext,
+    Reported,
+    Saved,
+    SaveFormat,
+    State,
+)
 
 
 class PSP(CatalogClient):
@@ -155,7 +167,7 @@ class PSP(CatalogClient):
     def use(
         self,
         name: str,
-        browser: Browser[Context],
+        browser: Browser[Context] | OpenContext[Context],
         *,
         sites: Sequence[str] | None = None,
         group: Sequence[str] | None = None,
@@ -168,6 +180,7 @@ class PSP(CatalogClient):
         wait_for_login: float = 0,
         save: Literal["all", "rotations"] = "all",
         rotating: Sequence[str] = (),
+        separate: Sequence[str] = (),
         context: Mapping[str, Any] | None = None,
         lock: LockOptions | None = None,
     ) -> AbstractContextManager[Context, None]:
@@ -177,7 +190,7 @@ class PSP(CatalogClient):
 
         Args:
             name: The name of the login.
-            browser: A Playwright browser.
+            browser: A Playwright browser, or an existing context, which stays open.
             sites: The sites that are saved. Other sites of the name stay. Default: those that the block changes.
             group: The sites of one single sign-on. They are always saved together.
             refresh: A glob for the URL of a refresh that is not recognized by itself. It is stored with the site.
@@ -188,7 +201,8 @@ class PSP(CatalogClient):
             exclusive: Holds the lock for the whole block, so that no other agent uses the login meanwhile.
             wait_for_login: Without `login`: the seconds to wait for a person or another agent to log in.
             save: With "rotations", only the result of `login` or `create` and its rotations are saved.
-            rotating: The names of cookies that the site rotates, for `save="rotations"`.
+            rotating: The names of cookies that the site spends, whatever they look like. Agents share them, in turns.
+            separate: The names of cookies of which each agent keeps its own. It is stored with the site.
             context: Options for `browser.new_context`, except `storage_state`. `service_workers` defaults to "block".
             lock: The options of the method `lock`.
         """
@@ -204,6 +218,7 @@ class PSP(CatalogClient):
             wait_for_login=wait_for_login,
             save=save,
             rotating=rotating,
+            separate=separate,
             context=context or {},
         )
         return Blocking(self._sharing.use(name, browser, options, lock))
@@ -211,7 +226,7 @@ class PSP(CatalogClient):
     def lease(
         self,
         pool: str,
-        browser: Browser[Context],
+        browser: Browser[Context] | OpenContext[Context],
         *,
         login: Callable[[Any, str], object] | None = None,
         lock: LockOptions | None = None,
@@ -223,7 +238,7 @@ class PSP(CatalogClient):
 
         Args:
             pool: The start of the logins' names and "*", as in "qa.*".
-            browser: A Playwright browser.
+            browser: A Playwright browser, or an existing context, which stays open.
             login: Gets a page and a name, and logs in to that account. Without it, a login that has ended is skipped.
             lock: The options of the method `lock`. `wait_seconds` bounds the wait for a free login.
             options: The other options of `use`, except `create` and `wait_for_login`.

@@ -88,3 +88,19 @@ class AsyncBrowser(Protocol[_Context_co]):
     """The same for its async API."""
 
     def new_context(self) -> Awaitable[_Context_co]: ...
+
+
+class OpenContext(Protocol[_Context_co]):
+    """A context of Playwright's sync API, as far as the types need it."""
+
+    def __enter__(self) -> _Context_co: ...
+
+    def clear_cookies(self) -> None: ...
+
+
+class AsyncOpenContext(Protocol[_Context_co]):
+    """The same for its async API."""
+
+    def __aenter__(self) -> Awaitable[_Context_co]: ...
+
+    def clear_cookies(self) -> Awaitable[None]: ...

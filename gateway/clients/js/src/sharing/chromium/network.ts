@@ -6,7 +6,7 @@
 import { bounded, ignore } from '../../tabs.js';
 import type { Cookie } from '../../types.js';
 import type { Adapter, Cdp, SiteRequest } from '../adapter.js';
-import type { Exchange, Reply } from '../follower.js';
+import type { Exchange, Reply } from '../exchange.js';
 import type { Jar } from '../updates.js';
 import { Frames } from './frames.js';
 import { sightOf } from './sight.js';

@@ -1,6 +1,6 @@
 // The engine's `Adapter` for Playwright in JavaScript.
 
-import type { Browser, BrowserContext, BrowserContextOptions, Page } from 'playwright-core';
+import type { Browser, BrowserContext, BrowserContextOptions, Page, Request } from 'playwright-core';
 import { readStorage } from '../../browser.js';
 import { invalid } from '../../errors.js';
 import { readIdentity } from '../../identity.js';
@@ -12,6 +12,7 @@ import type { Adapter, Cdp, Engine, SiteChoice } from '../adapter.js';
 import type { Agent } from '../agent.js';
 import { within } from '../states.js';
 import type { UseOptions } from '../types.js';
+import { Hooks } from './hooks.js';
 import { passCalls, passRequests } from './requests.js';
 
 const FRAME_MS = 1_000;
@@ -25,14 +26,27 @@ export class Lent {
   /** A hosted browser starts whatever the login's health, and its tabs belong to independent agents. */
   isHosted = false;
 
-  constructor(readonly browser: Browser, readonly context: BrowserContext) {}
+  constructor(
+    readonly browser: Browser,
+    readonly context: BrowserContext,
+  ) {}
 
   newContext = (options?: BrowserContextOptions) => this.browser.newContext(options);
 }
 
+/** A context that the user has given. It stays open. */
+export class Existing {
+  constructor(
+    readonly browser: Browser,
+    readonly context: BrowserContext,
+  ) {}
+}
+
 /** The values of an expression in the tabs' inner frames. */
 export async function askFrames<T>(context: Pick<BrowserContext, 'pages'>, expression: string): Promise<T[]> {
-  const frames = context.pages().flatMap((page) => page.frames())
+  const frames = context
+    .pages()
+    .flatMap((page) => page.frames())
     .filter((frame) => frame.parentFrame() && originOf(frame.url()).length > 0);
   return (await Promise.all(frames.map((frame) => ask<T>(frame, expression, FRAME_MS)))).flatMap((it) => it ?? []);
 }
@@ -43,15 +57,23 @@ export class PlaywrightAdapter implements Adapter {
   readonly lent?: BrowserContext;
   readonly closed?: Promise<unknown>;
   engine!: Engine;
+  readonly hooks: Hooks;
   /** Gives the guarded context its own `close` back. */
   unguard: (only?: object) => void = ignore;
   /** What the user gave. It makes the contexts for the work and for `login`. */
   readonly #given: Pick<Browser, 'newContext'>;
 
-  constructor(browser: Browser | Lent, readonly options: Options, readonly timeoutMs: number) {
-    [this.browser, this.lent] = browser instanceof Lent ? [browser.browser, browser.context] : [browser, undefined];
+  constructor(
+    browser: Browser | Lent | Existing,
+    readonly options: Options,
+    readonly timeoutMs: number,
+  ) {
+    const hasContext = browser instanceof Lent || browser instanceof Existing;
+    this.browser = hasContext ? browser.browser : browser;
+    this.lent = hasContext ? browser.context : undefined;
     this.#given = this.browser;
-    this.closed = this.lent && new Promise((resolve) => this.lent?.once('close', resolve));
+    this.hooks = new Hooks({ isUndone: browser instanceof Existing });
+    if (browser instanceof Lent) this.closed = new Promise((resolve) => browser.context.once('close', resolve));
   }
 
   get browserType(): string {
@@ -66,7 +88,9 @@ export class PlaywrightAdapter implements Adapter {
   unload = (pages: Page[]) => Promise.all(pages.map(unload));
 
   async shows(page: Page, selector: string): Promise<boolean> {
-    const counts = page.frames().filter((frame) => frame.url())
+    const counts = page
+      .frames()
+      .filter((frame) => frame.url())
       .map((frame) => bounded(frame.locator(selector).filter({ visible: true }).count()));
     return (await Promise.all(counts)).some((count) => count > 0);
   }
@@ -97,24 +121,26 @@ export class PlaywrightAdapter implements Adapter {
     return step('open a context', this.timeoutMs, this.#given.newContext(options));
   }
 
-  observe(context: BrowserContext, requests: 'all' | 'documents'): Promise<void> {
-    passRequests(context, this.engine, requests === 'documents');
-    return bounded(mirror(context, { everywhere: true }));
+  observe(context: BrowserContext, requests: 'all' | 'documents', login: 'new' | 'stored'): Promise<void> {
+    passRequests(context, this.engine, requests === 'documents', this.hooks);
+    return bounded(mirror(context, { everywhere: true, keepsAll: login === 'new' }));
   }
 
   guard(context: BrowserContext): void {
-    const { engine } = this;
+    const { engine, hooks } = this;
     this.browser = context.browser() ?? this.browser;
     const [add, clear] = [context.addCookies.bind(context), context.clearCookies.bind(context)];
     const close = context.close.bind(context);
-    context.addCookies = (cookies) => engine.changeCookies(() => add(cookies));
-    context.clearCookies = (filter) => engine.changeCookies(() => clear(filter));
-    context.close = () => Promise.resolve();
+    hooks.replace(context, 'addCookies', (cookies) => engine.changeCookies(() => add(cookies)));
+    hooks.replace(context, 'clearCookies', (filter) => engine.changeCookies(() => clear(filter)));
+    hooks.replace(context, 'close', async (options) => ((await engine.closing()) ? close(options) : undefined));
     this.unguard = (only = context) => only === context && (context.close = close);
-    context.on('requestfailed', (it) => engine.cancelled(it.url(), it.postDataBuffer()?.toString('latin1') ?? ''));
-    context.on('page', (page) => this.#delayClose(page));
+    hooks.on(context, 'requestfailed', (request: Request) =>
+      engine.cancelled(request.url(), request.postDataBuffer()?.toString('latin1') ?? ''),
+    );
+    hooks.on(context, 'page', (page: Page) => this.#delayClose(page));
     for (const page of context.pages()) this.#delayClose(page);
-    passCalls(context, engine, this.options.context?.baseURL);
+    passCalls(context, engine, hooks, this.options.context?.baseURL);
   }
 
   write(context: BrowserContext, state: StorageState, only?: SiteChoice): Promise<void> {
@@ -122,10 +148,13 @@ export class PlaywrightAdapter implements Adapter {
   }
 
   goto(page: Page, url: string, mayFail: boolean): Promise<number | undefined> {
-    return page.goto(url).then((response) => response?.status(), (failure: unknown) => {
-      if (!mayFail) throw failure;
-      return page.waitForURL(/^chrome-error:/, { timeout: 1_000 }).then(ignore, ignore);
-    });
+    return page.goto(url).then(
+      (response) => response?.status(),
+      (failure: unknown) => {
+        if (!mayFail) throw failure;
+        return page.waitForURL(/^chrome-error:/, { timeout: 1_000 }).then(ignore, ignore);
+      },
+    );
   }
 
   async run(callback: 'check' | 'login', page: Page): ReturnType<Adapter['run']> {
@@ -142,6 +171,8 @@ export class PlaywrightAdapter implements Adapter {
   #delayClose(page: Page): void {
     const close = page.close.bind(page);
     // A tab of the package's own is closed inside a turn, which must not wait for itself.
-    page.close = (options) => (isOwnTab(page) ? close(options) : this.engine.settled().then(() => close(options)));
+    this.hooks.replace(page, 'close', (options) =>
+      isOwnTab(page) ? close(options) : this.engine.settled().then(() => close(options)),
+    );
   }
 }

@@ -1,7 +1,8 @@
 // Shows the engine a context's requests: those of its pages, and those that Playwright sends itself with its cookies.
 
-import type { APIResponse, BrowserContext, Page, Request } from 'playwright-core';
+import type { APIResponse, BrowserContext, Page, Request, Response } from 'playwright-core';
 import type { Engine, Listener, SiteRequest } from '../adapter.js';
+import { Hooks } from './hooks.js';
 
 interface Options {
   url?: string;
@@ -44,28 +45,32 @@ export function frameOf(request: Request) {
 }
 
 /** Tells a listener when the pages' requests begin and end. */
-export function passRequests(context: BrowserContext, listener: Listener, onlyDocuments = false): void {
+export function passRequests(
+  context: BrowserContext, listener: Listener, onlyDocuments = false, hooks = new Hooks(),
+): void {
   const end = (what: object) => listener.ended(what);
-  context.on('request', (request) => {
+  hooks.on(context, 'request', (request: Request) => {
     const [frame, type, url, headers] = [frameOf(request), request.resourceType(), request.url(), request.headers()];
     if (type !== 'document' && (onlyDocuments || !['script', 'fetch', 'xhr'].includes(type))) return;
     const isVisit = request.isNavigationRequest() && !frame?.parentFrame();
     listener.begun({ request, frame, tab: frame?.page(), context, type, url, headers, isVisit });
   });
-  const follow = (page: Page) => (onlyDocuments ? page.on('framenavigated', end) : page.on('close', end));
-  context.on('requestfailed', end).on('page', follow).pages().forEach(follow);
+  const follow = (page: Page) => hooks.on(page, onlyDocuments ? 'framenavigated' : 'close', end);
+  hooks.on(context, 'requestfailed', end);
+  hooks.on(context, 'page', follow);
+  context.pages().forEach(follow);
   if (onlyDocuments) return;
-  context.on('requestfinished', end);
+  hooks.on(context, 'requestfinished', end);
   // A request whose body the page does not read never finishes.
-  context.on('response', (response) => response.request().resourceType() === 'fetch' && end(response.request()));
+  hooks.on(context, 'response', (it: Response) => it.request().resourceType() === 'fetch' && end(it.request()));
 }
 
 /** From now on, the engine decides when a request that Playwright sends itself leaves. */
-export function passCalls(context: BrowserContext, engine: Engine, baseURL: string | undefined): void {
+export function passCalls(context: BrowserContext, engine: Engine, hooks: Hooks, baseURL: string | undefined): void {
   const sender = context.request as Sender;
   const fetch = sender._innerFetch?.bind(sender);
   if (!fetch) return engine.warn('This Playwright hides `context.request`, so that must not refresh the login.');
-  sender._innerFetch = async (options) => {
+  hooks.replace(sender, '_innerFetch', async (options) => {
     const address = options.url ?? options.request?.url() ?? '';
     if (!URL.canParse(address, baseURL)) return fetch(options);
     // A routed request has the cookies from before its turn. Without them, Playwright adds the newest.
@@ -85,5 +90,5 @@ export function passCalls(context: BrowserContext, engine: Engine, baseURL: stri
       body: async () => (await (await sent)?.body())?.toString('base64') ?? '',
     });
     return sent ?? fetch(options);
-  };
+  });
 }

@@ -7,8 +7,18 @@ import type { StorageState } from '../../types.js';
 import { NO_VERSION, Sites, type Snapshot } from '../api.js';
 import { keepsLogin } from '../credentials.js';
 import {
-  EMPTY_STATE, type Entries, type HostFilter, differingPlaces, entriesOf, isEmpty, isSame, partOf, siteOf, splice,
-  withEntries, within,
+  EMPTY_STATE,
+  type Entries,
+  type HostFilter,
+  differingPlaces,
+  entriesOf,
+  isEmpty,
+  isSame,
+  partOf,
+  siteOf,
+  splice,
+  withEntries,
+  within,
 } from '../states.js';
 import type { StoredAnswer } from './answers.js';
 
@@ -36,6 +46,8 @@ export class WorkingCopy {
   readonly signedIn = new Set<string>();
   /** Sites that have redeemed a code, and so may have got tokens of their own. */
   readonly granted = new Set<string>();
+  /** The origins whose servers have received an authorization code. */
+  readonly redeemers = new Set<string>();
   /** Sites whose page has seen a refresh fail for a passing reason. A logout there says nothing about the login. */
   readonly doubtful = new Set<string>();
   /** Sites that have refused a cookie which another agent had replaced. The same holds for them. */
@@ -56,6 +68,8 @@ export class WorkingCopy {
   readonly #followed = new Map<string, number>();
   /** The version that the context was last given as a whole. */
   #version?: string;
+  /** The last result of `given`. What is derived from a state is cached by that object. */
+  #given?: { state: StorageState; only: string[]; part: StorageState };
 
   get sites(): Sites {
     return this.stored.sites;
@@ -69,10 +83,14 @@ export class WorkingCopy {
   /** What the context gets of the stored state. */
   get given(): StorageState {
     const { state } = this.stored;
-    if (!this.only) return state;
-    const [has, { credentials }] = [this.within(this.only), state as { credentials?: { rpId: string }[] }];
+    const { only } = this;
+    if (!only) return state;
+    if (this.#given?.state === state && this.#given.only === only) return this.#given.part;
+    const has = this.within(only);
+    const { credentials } = state as { credentials?: { rpId: string }[] };
     const passkeys = credentials && { credentials: credentials.filter(({ rpId }) => has(rpId)) };
-    return { ...state, ...partOf(state, has), ...passkeys };
+    this.#given = { state, only, part: { ...state, ...partOf(state, has), ...passkeys } };
+    return this.#given.part;
   }
 
   get known(): string[] {
@@ -113,9 +131,12 @@ export class WorkingCopy {
 
   /** Whether the context may be logged out although the stored login works. Without a site, it asks about any. */
   isOutdated(site: string | undefined): boolean {
-    return (site === undefined ? this.sites.names : [site]).some((it) =>
-      this.isIn(this.superseded, it) || this.isIn(this.overtaken, it) ||
-      !keepsLogin(this.part(this.stored.state, it), this.part(this.base, it)));
+    return (site === undefined ? this.sites.names : [site]).some(
+      (it) =>
+        this.isIn(this.superseded, it) ||
+        this.isIn(this.overtaken, it) ||
+        !keepsLogin(this.part(this.stored.state, it), this.part(this.base, it)),
+    );
   }
 
   /** The version that has the context's state of a site, apart from rotations. */
@@ -127,8 +148,9 @@ export class WorkingCopy {
   /** The sites whose responses `learn` needs for these sites. */
   unread(sites: Sites): string[] {
     if (this.#version === undefined) return [];
-    return sites.names.filter((site) =>
-      !this.superseded.has(site) && sites.status(site).generation > (this.#followed.get(site) ?? 0));
+    return sites.names.filter(
+      (site) => !this.superseded.has(site) && sites.status(site).generation > (this.#followed.get(site) ?? 0),
+    );
   }
 
   /** Takes a newer snapshot, and the stored responses of its `unread` sites. */
@@ -141,7 +163,10 @@ export class WorkingCopy {
     for (const site of unread) {
       const isBridged = answers.get(site)?.some((it) => it.generation === (this.#followed.get(site) ?? 0) + 1);
       const [old, present] = [this.part(earlier.state, site), this.part(snapshot.state, site)];
-      const isSameLogin = !isEmpty(old) && keepsLogin(old, present) && keepsLogin(present, old) &&
+      const isSameLogin =
+        !isEmpty(old) &&
+        keepsLogin(old, present) &&
+        keepsLogin(present, old) &&
         earlier.sites.status(site).savedGeneration === earlier.sites.status(site).generation;
       if (!isBridged && !isSameLogin) this.superseded.add(site);
       this.#followed.set(site, snapshot.sites.status(site).generation);
@@ -176,8 +201,10 @@ export class WorkingCopy {
   /** Notes this agent's own save, which continues the login. It may catch up with stored responses. */
   saved(state: StorageState, version: string, generations: Map<string, number>): void {
     const sites = { ...this.sites.body.sites };
-    for (const [site, savedGeneration] of generations) {
-      if (sites[site]) sites[site] = { ...sites[site], savedGeneration };
+    for (const [site, status] of Object.entries(sites)) {
+      const savedGeneration = generations.get(site) ?? status.savedGeneration;
+      // No report has marked the new version yet.
+      sites[site] = { ...status, savedGeneration, isLastGood: false };
     }
     this.stored = { ...this.stored, state, version, sites: new Sites({ ...this.sites.body, version, sites }) };
   }

@@ -14,7 +14,9 @@ def is_behind(sites: Sites, site: str) -> bool:
 def rotation_warning(sites: Sites, url: str) -> str | None:
     """The warning for a request whose cookie is known to rotate, so that the jar would spend it for all agents."""
     site = site_of(host_of(url), sites.names)
-    if not sites.status(site).rotating:
+    # An entry with "=" is a note of the engine: see js/src/sharing/treatments.ts.
+    entries = sites.status(site).rotating
+    if all("=" in entry or f"{entry}=separate" in entries for entry in entries):
         return None
     return f"{site} rotates its cookies, so a jar can log other agents out. Open, use and save the jar inside `lock`."
 

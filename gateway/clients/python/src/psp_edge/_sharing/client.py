@@ -3,7 +3,7 @@
 import math
 import weakref
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import AbstractContextManager, asynccontextmanager
+from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
 from dataclasses import replace
 from typing import Any
 
@@ -16,7 +16,7 @@ from .block import Block
 from .https import Https
 from .lock import Lock, lock_settings
 from .options import UseOptions, check_callbacks, hosts_in
-from .playwright.adapter import Lent, PlaywrightAdapter, unwrap
+from .playwright.adapter import Lent, PlaywrightAdapter, claimed, is_context, unwrap
 from .playwright.link import linked
 from .renewal import refresh
 from .runtime import Runtime, Task
@@ -36,9 +36,12 @@ class Sharing:
     ) -> AsyncIterator[Any]:
         check_name(name)
         browser, lent = (browser.browser, browser.context) if isinstance(browser, Lent) else (browser, None)
+        browser, existing = (browser.browser, browser) if is_context(browser) else (browser, None)
+        if existing and not browser:
+            raise PSPError("This context has no browser: update Playwright, or pass a browser.")
         if not hasattr(browser, "new_context"):
             raise PSPError(
-                "`use` needs a Playwright browser, as `chromium.launch()` returns it: not a context, a page or "
+                "`use` needs a Playwright browser, as `chromium.launch()` returns it, or a context: not a page or "
                 "`chromium` itself. Other tools have `lock` and `refresh`."
             )
         traits = {
@@ -46,6 +49,7 @@ class Sharing:
             "hasLogin": bool(options.login),
             "isLent": bool(lent),
             "isTest": bool(lent),
+            "isExisting": bool(existing),
         }
         args = {"options": options.for_engine(), "traits": traits, "lock": lock_settings(locking or {})}
 
@@ -54,19 +58,23 @@ class Sharing:
                 return await adapter.run(callback, tab)
 
         given, browser = browser, await unwrap(self.runtime, browser, self.cluster.timeout)
-        with self.runtime.using(browser):
+        with self.runtime.using(browser), claimed(existing) if existing else nullcontext():
             sidecar, handlers = started(browser, Https()), dict[str, Task](run=run)
             block = self._block(name, sidecar, handlers)
             adapter = PlaywrightAdapter(self.runtime, given, options, self.cluster.timeout, block)
             adapter.unwrapped = None if browser is given else browser
             handlers |= {"step": adapter.step, "goto": adapter.goto}
-            args |= {"browserType": browser.browser_type.name, "lent": lent and await adapter.borrow(lent)}
+            handle = adapter.enter(existing) if existing else lent and await adapter.borrow(lent)
+            args |= {"browserType": browser.browser_type.name, "lent": handle}
             async with linked(self.runtime, browser, sidecar) as link:
                 try:
                     async with self._around(block, "use", name, link=link, **args) as work:
-                        yield adapter.objects[work["context"]]
+                        context = adapter.objects[work["context"]]
+                        with nullcontext() if existing else claimed(context):
+                            yield context
                 finally:
                     await adapter.dispose()
+                    adapter.unguard()
 
     @asynccontextmanager
     async def lock(self, name: str, options: LockOptions) -> AsyncIterator[HeldLock]:

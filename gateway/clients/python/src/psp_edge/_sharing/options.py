@@ -48,6 +48,7 @@ class UseOptions:
     wait_for_login: float = 0
     save: str = "all"
     rotating: Sequence[str] = ()
+    separate: Sequence[str] = ()
     context: Mapping[str, Any] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -64,8 +65,11 @@ class UseOptions:
             raise PSPError("`url` must begin with http:// or https://.")
         if self.save not in ("all", "rotations"):
             raise PSPError(f'`save` is {self.save!r}: use "all" or "rotations".')
-        if not isinstance(self.rotating, list | tuple) or not all(isinstance(name, str) for name in self.rotating):
-            raise PSPError("`rotating` is invalid: pass a list with the names of cookies.")
+        for option, names in {"rotating": self.rotating, "separate": self.separate}.items():
+            if not isinstance(names, list | tuple) or not all(isinstance(name, str) for name in names):
+                raise PSPError(f"`{option}` is invalid: pass a list with the names of cookies.")
+        if both := [name for name in self.separate if name in self.rotating]:
+            raise PSPError(f'`rotating` and `separate` both name "{both[0]}": remove it from one.')
         if not isinstance(self.context, Mapping) or "storage_state" in self.context:
             raise PSPError(
                 "`context` must be a dict of options for new_context, without storage_state: the session is the state."
@@ -83,5 +87,6 @@ class UseOptions:
             waitForLogin=self.wait_for_login,
             save=self.save,
             rotating=list(self.rotating),
+            separate=list(self.separate),
             context=present(baseURL=self.context.get("base_url"), userAgent=self.context.get("user_agent")),
         )

@@ -1,8 +1,8 @@
 """The `Adapter` of `js/src/sharing/adapter.ts`, which describes each step. An object's handle is its `id`."""
 
 import re
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -18,6 +18,7 @@ from ..options import UseOptions
 from ..runtime import Runtime
 from ..sidecar import snake_case
 from ..states import HostFilter, within
+from .hooks import Hooks
 from .requests import pass_calls, pass_requests
 
 _FRAME_TIMEOUT_MS = 1_000
@@ -31,8 +32,24 @@ class Lent:
     context: Any
 
 
-async def _stay_open(**_options: object) -> None:
-    """Takes the place of the work's `context.close`."""
+_busy: set[int] = set()
+"""The handles of the contexts in which a `use` runs."""
+
+
+def is_context(given: object) -> bool:
+    return not hasattr(given, "new_context") and hasattr(given, "add_cookies") and hasattr(given, "browser")
+
+
+@contextmanager
+def claimed(context: object) -> Iterator[None]:
+    """The engine can follow only one login in a context."""
+    if id(context) in _busy:
+        raise PSPError("This context is in another `use`: wait for that, or pass its browser.")
+    _busy.add(id(context))
+    try:
+        yield
+    finally:
+        _busy.discard(id(context))
 
 
 async def unwrap(runtime: Runtime, browser: Any, timeout: float) -> Any:
@@ -57,6 +74,7 @@ class PlaywrightAdapter:
         self._block = block
         self._closers: dict[int, Callable[..., object]] = {}
         """For what is still open. pytest-playwright has wrapped that of a lent context, and keeps its artifacts."""
+        self._hooks = Hooks()
         self._lent: Any = None
         self._is_disposed = self._is_paused = False
 
@@ -97,6 +115,16 @@ class PlaywrightAdapter:
         context.clock.pause_at = note_pause
         return await self.adopt(context)
 
+    def enter(self, context: Any) -> int:
+        """The handle of a context that stays open."""
+        self._hooks = Hooks(is_undone=True)
+        self.objects[id(context)] = context
+        return id(context)
+
+    def unguard(self) -> None:
+        """Ends the engine's part in a context that stays open."""
+        self._hooks.undo()
+
     async def dispose(self) -> None:
         self._is_disposed = True
         for handle in list(self._closers):
@@ -107,21 +135,22 @@ class PlaywrightAdapter:
         options = {"service_workers": "block", **context_options(identity, self._options.context)}
         return await self.adopt(await done(self._browser.new_context(**options, storage_state=state)))
 
-    async def _observe(self, context: int, requests: str) -> None:
-        pass_requests(self.objects[context], self._tell, only_documents=requests == "documents")
-        await mirror(self.objects[context], everywhere=True)
+    async def _observe(self, context: int, requests: str, login: str) -> None:
+        pass_requests(self.objects[context], self._tell, self._hooks, only_documents=requests == "documents")
+        await mirror(self.objects[context], everywhere=True, keeps_all=login == "new")
 
     def _guard(self, handle: int) -> None:
         context = self.objects[handle]
         if self.unwrapped and context.browser is not self.unwrapped:
             raise PSPError("`new_context` has made contexts in several browsers: give `use` one of them.")
-        context.add_cookies, context.clear_cookies = map(self._announced, (context.add_cookies, context.clear_cookies))
-        context.close = self._runtime.expose(_stay_open)
-        context.on("requestfailed", self._note_failure)
-        context.on("page", self._delay_close)
+        for name in ("add_cookies", "clear_cookies"):
+            self._hooks.replace(context, name, self._announced(getattr(context, name)))
+        self._hooks.replace(context, "close", self._closing(context))
+        self._hooks.on(context, "requestfailed", self._note_failure)
+        self._hooks.on(context, "page", self._delay_close)
         for page in context.pages:
             self._delay_close(page)
-        if not pass_calls(context, self._block):
+        if not pass_calls(context, self._block, self._hooks):
             self._tell("warn", "This Playwright hides `context.request`, so that must not refresh the login.")
 
     async def _write(self, context: int, state: State, only: dict[str, list[str]] | None = None) -> None:
@@ -172,6 +201,11 @@ class PlaywrightAdapter:
     def _tell(self, name: str, *args: object) -> None:
         self._block.sidecar.notify("tell", use=self._block.id, name=name, args=args)
 
+    async def _ask(self, name: str) -> object:
+        reply = self._block.sidecar.call("tell", use=self._block.id, name=name, args=[])
+        await self._runtime.wait(reply)
+        return reply.result().get("result")
+
     def _note_failure(self, request: Any) -> None:
         self._tell("cancelled", request.url, (request.post_data_buffer or b"").decode("latin1"))
 
@@ -181,10 +215,21 @@ class PlaywrightAdapter:
         async def settle_and_close(**options: object) -> None:
             # A tab of the package's own is closed inside a turn, which must not wait for itself.
             if page not in own_tabs:
-                await self._runtime.wait(self._block.sidecar.call("tell", use=self._block.id, name="settled", args=[]))
+                await self._ask("settled")
             await done(close(**options))
 
-        page.close = self._runtime.expose(settle_and_close)
+        self._hooks.replace(page, "close", self._runtime.expose(settle_and_close))
+
+    def _closing(self, context: Any) -> Callable[..., Any]:
+        """The engine must read the context before the work closes it."""
+        close = context.close
+
+        async def read_and_close(**options: object) -> None:
+            if await self._ask("closing"):
+                self._closers.pop(id(context), None)
+                await done(close(**options))
+
+        return self._runtime.expose(read_and_close)
 
     def _announced(self, change: Callable[..., object]) -> Callable[..., Any]:
         """The engine must not take the work's own change of cookies for a rotation."""

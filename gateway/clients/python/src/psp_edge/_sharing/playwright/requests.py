@@ -11,9 +11,10 @@ from urllib.parse import urlencode, urljoin
 from ..._tabs import origins_of
 from ..block import Block
 from ..runtime import AsyncRuntime
+from .hooks import Hooks
 
 
-def pass_requests(context: Any, tell: Callable[..., None], *, only_documents: bool) -> None:
+def pass_requests(context: Any, tell: Callable[..., None], hooks: Hooks, *, only_documents: bool) -> None:
     """Tells the engine when the pages' requests begin and end."""
 
     def begin(request: Any) -> None:
@@ -29,18 +30,18 @@ def pass_requests(context: Any, tell: Callable[..., None], *, only_documents: bo
         tell("ended", id(what))
 
     def follow(page: Any) -> None:
-        page.on("framenavigated" if only_documents else "close", end)
+        hooks.on(page, "framenavigated" if only_documents else "close", end)
 
-    context.on("request", begin)
-    context.on("requestfailed", end)
-    context.on("page", follow)
+    hooks.on(context, "request", begin)
+    hooks.on(context, "requestfailed", end)
+    hooks.on(context, "page", follow)
     for page in context.pages:
         follow(page)
     if only_documents:
         return
-    context.on("requestfinished", end)
+    hooks.on(context, "requestfinished", end)
     # A request whose body the page does not read never finishes.
-    context.on("response", lambda it: end(it.request) if it.request.resource_type == "fetch" else None)
+    hooks.on(context, "response", lambda it: end(it.request) if it.request.resource_type == "fetch" else None)
 
 
 def _body_of(options: dict[str, Any]) -> bytes:
@@ -65,7 +66,7 @@ def _request_of(options: dict[str, Any], base_url: str) -> dict[str, Any]:
     return {"url": url, "method": method.upper(), "headers": headers, "body": body.decode("latin1")}
 
 
-def pass_calls(context: Any, use: Block) -> bool:
+def pass_calls(context: Any, use: Block, hooks: Hooks) -> bool:
     """Lets the engine decide when Playwright's own requests leave. Returns False if this Playwright hides them."""
     # `context.request`, `page.request` and `route.fetch()` of both APIs end in this coroutine.
     sender, base_url = context.request._impl_obj, context._impl_obj._options.get("baseURL") or ""
@@ -113,5 +114,5 @@ def pass_calls(context: Any, use: Block) -> bool:
             raise failures[0]
         return responses[0] if responses else await fetch(**options)
 
-    sender._inner_fetch = pass_call
+    hooks.replace(sender, "_inner_fetch", pass_call)
     return True
