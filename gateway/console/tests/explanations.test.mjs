@@ -44,6 +44,17 @@ scenario('a login of staging is renewed at staging, without any visit', async ({
   await check();
 });
 
+scenario('a login says how agents treat each credential, and why', async ({ page, api }) => {
+  const lists = { rotating: ['sid', 'cart=separate', 'app'], steady: ['app=framework', 'device', 'app=used;1;2;3'] };
+  await api('PATCH', '/sessions/@shop/sites', { site: STAGING, ...lists });
+  await visit(page, '/console/logins/@shop');
+  await row(page, 'sid', 'Shared', 'the site replaces it on ordinary requests').waitFor();
+  await row(page, 'app', 'Separate', "a web framework's session").waitFor();
+  await row(page, 'cart', 'Separate', 'the option separate names it').waitFor();
+  await row(page, 'device', 'Steady').waitFor();
+  assert.deepEqual(await barriers(page, 'login'), []);
+});
+
 scenario('a login says what agents have seen, and a list promises nothing', async ({ page, api }) => {
   const url = `https://${STAGING}/orders`;
   const saw = (more) => api('POST', '/sessions/@shop/health', { site: STAGING, url, agent: '<xmp>ci', ...more });

@@ -17,8 +17,18 @@ function port(text: string): number {
   return Number(text);
 }
 
+function list(text: string, earlier: string[] = []): string[] {
+  return [...earlier, ...text.split(/[,\s]+/).filter(Boolean)];
+}
+
+/** The options of the commands that share a login with other agents. */
+function withSharingOptions(command: Command): Command {
+  return withCommonOptions(command, 'those of the login')
+    .option('--separate <cookies>', 'the cookies of which each agent keeps its own, separated by commas', list)
+    .option('--rotating <cookies>', 'the cookies that the site spends, and that agents must share', list);
+}
+
 function withCommonOptions(command: Command, defaultSites: string): Command {
-  const list = (text: string, earlier: string[] = []) => [...earlier, ...text.split(/[,\s]+/).filter(Boolean)];
   return command
     .option('--sites <sites>', `the sites to save, separated by commas (default: ${defaultSites})`, list)
     .option('--refresh <glob>', 'the URL of a refresh that is not recognized automatically, such as "**/api/session"')
@@ -38,12 +48,12 @@ export function register(program: Command): void {
     .action(async (name: string, url: string | undefined, options: LoginOptions) =>
       (await import('./login.js')).login(name, url, options).finally(exitSoon));
 
-  withCommonOptions(program.command('open <name> [url]'), 'those of the login')
+  withSharingOptions(program.command('open <name> [url]'))
     .description('Open a window with a login, and save it back')
     .action(async (name: string, url: string | undefined, options: KeepOptions) =>
       (await import('./open.js')).open(name, url, options).finally(exitSoon));
 
-  withCommonOptions(program.command('browser <name> [command...]'), 'those of the login')
+  withSharingOptions(program.command('browser <name> [command...]'))
     .summary('Keep a logged-in browser for agents, with a CDP address')
     .description('Keep a logged-in browser for agents, and print its CDP address. With a command, run that with the ' +
       'address for {cdp} and in PSP_CDP_URL. Every program that reaches the address can read the login.')

@@ -29,6 +29,8 @@ const LOGIN_WAIT_SECONDS = 86_400;
 export interface KeepOptions {
   sites?: string[];
   refresh?: string;
+  separate?: string[];
+  rotating?: string[];
   browser?: string;
 }
 
@@ -62,9 +64,10 @@ export class KeptLogin {
   ) {}
 
   /** Throws `SessionNotFoundError` for a free name, unless it `mayBeFree`. */
-  static async load(name: string, { sites, refresh }: KeepOptions, { mayBeFree = false } = {}): Promise<KeptLogin> {
-    checkUseOptions({ refresh });
-    const [options, psp] = [{ sites: sites && parseSites(sites), refresh }, connect()];
+  static async load(name: string, given: KeepOptions, { mayBeFree = false } = {}): Promise<KeptLogin> {
+    const { sites, refresh, separate, rotating } = given;
+    checkUseOptions({ refresh, separate, rotating });
+    const [options, psp] = [{ sites: sites && parseSites(sites), refresh, separate, rotating }, connect()];
     await psp.status(name).catch((error: unknown) => throwWithSimilar(name, error)).catch((error: Error) => {
       if (!mayBeFree || !hasCode(error, 'session_not_found')) throw error;
       say(`warning: ${error.message}`);
@@ -108,9 +111,10 @@ export class KeptLogin {
   /** Logs the browser in, runs work until it ends or the signal aborts, and saves. The work can save earlier. */
   async run(started: Started, signal: AbortSignal, work: (keeper: Keeper) => Promise<unknown>) {
     const lent = new Lent(started.browser, started.context);
-    const { refresh, isHosted = false } = this.options;
+    const { refresh, separate, rotating, isHosted = false } = this.options;
     lent.isHosted = isHosted;
-    const options = { sites: isHosted ? undefined : this.sites, refresh, waitForLogin: LOGIN_WAIT_SECONDS };
+    const sites = isHosted ? undefined : this.sites;
+    const options = { sites, refresh, separate, rotating, waitForLogin: LOGIN_WAIT_SECONDS };
     const [begun, ended] = [new AbortController(), new AbortController()];
     const closed = new Promise<never>((_, reject) => started.context.once('close', () => {
       reject(new Error('The browser has quit. Its changes since the last save are lost.'));

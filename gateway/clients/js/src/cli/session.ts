@@ -14,6 +14,11 @@ export async function writableSession(psp: PSP, name: string, warn: (warning: st
   await psp.lock(name, { waitSeconds: 0 }, () => undefined).catch((error: unknown) => {
     if (!hasCode(error, 'locked')) throw error;
   });
+  return sessionApi(name, warn);
+}
+
+/** The routes of a name in the environment's cluster. */
+export function sessionApi(name: string, warn: (warning: string) => void): SessionApi {
   return new SessionApi({
     transport: new Transport({}),
     playwrightVersion: () => newest().version,

@@ -1,6 +1,7 @@
 // The commands that show why a login does not work, and that undo a save or a deletion.
 
 import type { Command } from 'commander';
+import { forgetCookie, printTreatments } from './credentials.js';
 import { printTable } from './files/output.js';
 import { throwWithSimilar } from './files/similar.js';
 import { explain } from './mcp/views.js';
@@ -9,6 +10,7 @@ import { connect, say } from './terminal.js';
 async function status(name: string): Promise<void> {
   const { sites, lock } = await connect().status(name);
   printTable(['SITE', 'HEALTH', 'REASON'], Object.entries(sites).map(([site, it]) => [site, it.health, explain(it)]));
+  await printTreatments(name);
   if (lock) say(`Locked by "${lock.holder}" until ${lock.expires}.`);
 }
 
@@ -41,7 +43,11 @@ export function register(program: Command): void {
     program.command(`${word} <NAME>`).description(description).action((name: string, options: Options) =>
       run(name, options).catch((error: unknown) => throwWithSimilar(name, error)));
   const list = (text: string, earlier: string[] = []) => [...earlier, ...text.split(',')];
-  add('status', 'Show the health of each site of a login, with its reason', status);
+  add('status', 'Show the health of each site of a login, and how agents treat its credentials', status);
+  program.command('forget <NAME> <COOKIE>')
+    .description('Remove what agents have stored about a cookie, such as the mark that it is shared')
+    .action((name: string, cookie: string) =>
+      forgetCookie(name, cookie).catch((error: unknown) => throwWithSimilar(name, error)));
   add('history', 'List the versions of a login', history);
   add('rollback', 'Restore an earlier version of a login', rollback)
     .requiredOption('--to <TO>', 'last-good, a version, or a time such as "2h ago"')

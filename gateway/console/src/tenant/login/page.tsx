@@ -11,6 +11,7 @@ import { Tags } from '../logins/table';
 import { Activity, RefusedKeyNotice } from './activity';
 import { Checks } from './checks';
 import { Conflicts } from './conflicts';
+import { CredentialTable } from './credentials';
 import { Details } from './details';
 import { Entries } from './entries';
 import { History } from './history';
@@ -47,6 +48,7 @@ function Present({ login }: { login: Login }) {
       <div className="stack">
         <Tabs label="Parts of the login" current={tab} tabs={TABS} />
         {tab === 'sites' && sites.data && <SiteTable sites={sites.data.sites} />}
+        {tab === 'sites' && sites.data && <CredentialTable sites={sites.data.sites} />}
         {tab === 'entries' && <Entries login={login} />}
         {tab === 'history' && <History login={login} onRollback={setRollback} />}
         {tab === 'activity' && <Activity id={login.id} />}
