@@ -188,14 +188,18 @@ guide('guides/hosted-browsers.md', { js: RARE, python: {} }, async ({ reader, sh
 guide('guides/refresh-tokens.md', { js: RARE, python: RARE }, async ({ reader, shop }) => {
   await reader.takeFilesOf('guides/share-a-login.md');
   await reader.shell('node agent.mjs');
+  // Each method must get two concurrent agents across an expiry.
+  const twice = async (run) => {
+    const { refreshes } = shop.counts;
+    shop.expire();
+    const outputs = await Promise.all([run(), run()]);
+    assert.ok(shop.counts.refreshes > refreshes);
+    return outputs;
+  };
   await reader.follow({
-    // Each method must get two concurrent agents across an expiry.
-    'PSP()': async (run) => {
-      const { refreshes } = shop.counts;
-      shop.expire();
-      const [first, second] = await Promise.all([run(), run()]);
-      assert.equal(first, second);
-      assert.ok(shop.counts.refreshes > refreshes);
+    'PSP()': async (run) => assert.equal(...(await twice(run))),
+    'psp-edge browser': async (run) => {
+      for (const output of await twice(run)) assert.match(output, /^3 orders$/m);
     },
   });
   assert.equal(shop.counts.logins, 1);
