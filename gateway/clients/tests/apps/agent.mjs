@@ -6,17 +6,17 @@ import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { chromium } from 'playwright';
-import { logIn, work } from './support/steps.mjs';
+import { emptyResult, logIn, work } from './support/steps.mjs';
 
 const { PSP } = createRequire(import.meta.url)(join(process.env.CLIENTS, 'js/dist/index.js'));
 const browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
 
-/** Runs a callback as a user without the package would. Playwright's state lacks sessionStorage, so this adds it. */
-async function withFile(file, isNew, callback) {
-  const { state, tab } = isNew ? { tab: '{}' } : JSON.parse(readFileSync(file, 'utf8'));
+/** Runs a callback as a user without the package would. Playwright's state lacks sessionStorage, so this can add it. */
+async function withFile({ file, task, restoresTab }, callback) {
+  const { state, tab } = task === 'login' ? { tab: '{}' } : JSON.parse(readFileSync(file, 'utf8'));
   const context = await browser.newContext({ storageState: state });
   try {
-    if (tab !== '{}') await context.addInitScript(`if (!sessionStorage.length) Object.assign(sessionStorage, ${tab})`);
+    if (restoresTab) await context.addInitScript(`if (!sessionStorage.length) Object.assign(sessionStorage, ${tab})`);
     await callback(context);
     const left = await context.pages()[0].evaluate('JSON.stringify(sessionStorage)');
     writeFileSync(`${file}.${process.pid}`, JSON.stringify({ state: await context.storageState(), tab: left }));
@@ -29,7 +29,7 @@ async function withFile(file, isNew, callback) {
 async function run(psp, job, result) {
   const callback = async (context) =>
     job.task === 'login' ? logIn(await context.newPage(), job) : work(await context.newPage(), job, result);
-  if (job.file) return withFile(job.file, job.task === 'login', callback);
+  if (job.file) return withFile(job, callback);
   if (job.task === 'work') return psp.use(job.name, browser, {}, callback);
   if (job.task === 'login-and-work') {
     return psp.use(job.name, browser, { url: job.url, login: (page) => logIn(page, job) }, callback);
@@ -46,7 +46,7 @@ async function run(psp, job, result) {
 console.log('{}');
 for await (const line of createInterface({ input: process.stdin })) {
   const job = JSON.parse(line);
-  const result = { visits: 0, writes: [], warnings: [] };
+  const result = emptyResult();
   const psp = new PSP({ endpoint: job.endpoint, onWarning: (warning) => result.warnings.push(warning) });
   const start = performance.now();
   try {

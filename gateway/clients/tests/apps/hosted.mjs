@@ -9,7 +9,7 @@ import { makeCertificates } from '../support/network.mjs';
 import { startWorker } from '../support/worker.mjs';
 import { chosenApps, countIn, faultsOfCounts } from './support/harness.mjs';
 import { Site } from './support/site.mjs';
-import { logIn, work } from './support/steps.mjs';
+import { emptyResult, logIn, work } from './support/steps.mjs';
 import { TOOLS } from './support/tools.mjs';
 
 /** One with a token in storage, and one with a `Secure` cookie. */
@@ -35,7 +35,7 @@ async function runTools(service, tenant, tools, job) {
     TOOLS[tool](tenant.at(service.nodes[index]).address(job.name), service.folder));
   await Promise.allSettled(opening);
   const results = await Promise.all(tools.map(async (tool, index) => {
-    const result = { writer: `${job.phase}-${tool}`, visits: 0, writes: [] };
+    const result = { ...emptyResult(), writer: `${job.phase}-${tool}` };
     const own = { ...job, writer: `${result.writer}-${job.name}`, pause: PAUSES[index] * job.lifetime };
     await opening[index].then((tab) => work(tab, own, result)).catch((error) => (result.error = error.message));
     return result;

@@ -1,19 +1,23 @@
-// `better-auth` with a password and its default session.
+// `better-auth` with a password and its default session. The page keeps its workspace in localStorage.
+/* global localStorage */
 
 import { randomUUID } from 'node:crypto';
 import { importFrom } from '../support/install.mjs';
-import { STEPS, pageOf, sendHtml } from '../support/pages.mjs';
+import { pageOf, sendHtml } from '../support/pages.mjs';
 import { PASSWORD, USER } from '../support/site.mjs';
+import { WORKSPACE_STEPS } from '../support/workspaces.mjs';
 
 async function connect() {
+  const notes = () => `/api/notes?workspace=${localStorage.workspace ?? 'home'}`;
   return {
     logIn: ({ username, password }) => fetch('/api/auth/sign-in/email', {
       method: 'POST',
       headers: { 'Content-Type': 'application/json' },
       body: JSON.stringify({ email: `${username}@shop.example`, password }),
     }),
-    read: () => fetch('/api/notes'),
-    write: (id) => fetch(`/api/notes?id=${id}`, { method: 'POST' }),
+    choose: (workspace) => localStorage.setItem('workspace', workspace),
+    read: () => fetch(notes()),
+    write: (id) => fetch(`${notes()}&id=${id}`, { method: 'POST' }),
   };
 }
 
@@ -43,8 +47,9 @@ async function start(site) {
       await auth.api.getSession({ headers: fromNodeHeaders(request.headers), returnHeaders: true });
     response.setHeader('Set-Cookie', headers.getSetCookie());
     if (!session) return response.writeHead(401).end();
-    if (request.method === 'POST') site.recordWrite(searchParams.get('id'));
-    response.end('[]');
+    const workspace = searchParams.get('workspace');
+    if (request.method === 'POST') site.recordWrite(searchParams.get('id'), workspace);
+    response.end(`Notes of ${workspace}`);
   });
 }
 
@@ -54,6 +59,6 @@ export default {
   // Nothing expires, so this only sets how long the agents work.
   lifetime: 2,
   rotates: false,
-  steps: STEPS,
+  steps: WORKSPACE_STEPS,
   start,
 };

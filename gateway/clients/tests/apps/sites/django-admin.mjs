@@ -1,17 +1,17 @@
-// Django's admin site. Each response prolongs the session cookie, whose value stays the same. A write adds a group.
-/* global document, FormData */
+// Django's admin site. Each response prolongs the session cookie, whose value stays the same. A write adds a group,
+// whose confirmation comes in another cookie. Each agent then searches for its own groups.
+/* global document */
 
 import { startDjango } from '../support/django.mjs';
-import { formSteps } from '../support/pages.mjs';
+import { formSteps, textOf } from '../support/pages.mjs';
 
 // The session must outlast the pause between two agents.
 const lifetime = 8;
 
-async function addGroup(name) {
-  const body = new FormData(document.querySelector('#group_form'));
-  body.set('name', name);
-  const { url } = await fetch('/admin/auth/group/add/', { method: 'POST', body });
-  return url.endsWith('/admin/auth/group/') || `the form led to ${url}`;
+/** The different last words of the listed groups. */
+function listedKinds() {
+  const names = [...document.querySelectorAll('#result_list tbody th')].map((cell) => cell.textContent);
+  return [...new Set(names.map((name) => name.split(' ').at(-1)))].join(' ');
 }
 
 export default {
@@ -26,8 +26,13 @@ export default {
       { goto: '/admin/auth/group/add/' },
       { expect: 'document.querySelector("#user-tools") !== null || document.title' },
     ],
-    write: [{ expect: `(${addGroup})("$ID")` }],
-    leave: [],
+    write: [
+      { fill: '#id_name', value: '$ID $CHOICE' },
+      { click: '[name=_save]' },
+      { wait: '#changelist' },
+      { see: textOf('.messagelist li') },
+    ],
+    look: [{ goto: '/admin/auth/group/?q=$CHOICE' }, { see: `(${listedKinds})()` }],
   },
   start: (site) => startDjango(site, 'django_admin_project.py', { lifetime }),
 };

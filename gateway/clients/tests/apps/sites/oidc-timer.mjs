@@ -9,6 +9,7 @@ export default {
   kind: 'a refresh token in sessionStorage, on a timer',
   needs: ['oidc'],
   lifetime,
+  needsSessionStorage: true,
   steps: PROVIDER_STEPS,
   start: (site) => startOidcClient(site, { accessSeconds: lifetime, timerSeconds: lifetime / 2 }),
 };

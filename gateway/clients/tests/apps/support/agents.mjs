@@ -1,10 +1,12 @@
 // Agents, each a process with its own browser. They serve many jobs, because starting a browser takes seconds.
 //
 // A job has the `url` and the `steps` of an application, the cluster's `endpoint`, and either the `name` of a login
-// or a plain `file`. Its `task` is one of:
+// or a plain `file`. With `restoresTab`, the file also holds sessionStorage. The job's `task` is one of:
 // - `login`: logs in, and saves the login.
 // - `work`: calls `use` without options. It loads pages for `seconds`, and at least `visits` times, with a `pause` in
-//   seconds after each. With `writer`, each load is followed by a write whose id begins with that.
+//   seconds after each. With `writer`, each load is followed by a write whose id begins with that. With
+//   `choice`, the agent first chooses that filter or workspace, and looks at it after each load and write. `team` is
+//   the number of agents that start at the same time.
 // - `login-and-work`: the same, but `use` has a `login` callback.
 
 import { spawn } from 'node:child_process';
@@ -13,6 +15,7 @@ import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CLIENTS } from '../../support/programs.mjs';
+import { emptyResult } from './steps.mjs';
 
 export const TESTED = resolve(process.env.CLIENTS || CLIENTS);
 const COMMANDS = { js: [process.execPath, 'agent.mjs'], python: ['python3', 'agent.py'] };
@@ -51,13 +54,16 @@ export class Agent {
     if (error) throw new Error(`${error}:\n${this.#stderr}`);
   }
 
-  /** Returns `visits`, the ids of confirmed `writes`, `warnings`, `stderr`, `seconds`, and any `error` and `code`. */
+  /**
+   * Returns `visits`, the ids of confirmed `writes`, the texts that the agent has `seen`, the `faults` that its checks
+   * have found, `warnings`, `stderr`, `seconds`, and any `error` and `code`.
+   */
   async run(job) {
     await this.start();
     this.#stderr = '';
     this.#child.stdin.write(`${JSON.stringify(job)}\n`);
     const result = await this.#next((job.seconds ?? 0) + (job.visits ?? 0) + GRACE_SECONDS);
-    return { visits: 0, writes: [], warnings: [], ...result, stderr: this.#stderr.trim() };
+    return { ...emptyResult(), ...result, stderr: this.#stderr.trim() };
   }
 
   async #next(seconds) {

@@ -24,7 +24,11 @@ def record(event):
 
 
 def configure(apps, **more):
-    processors = ["django.contrib.auth.context_processors.auth", "django.template.context_processors.request"]
+    processors = [
+        "django.contrib.auth.context_processors.auth",
+        "django.contrib.messages.context_processors.messages",
+        "django.template.context_processors.request",
+    ]
     settings.configure(
         ALLOWED_HOSTS=["localhost"],
         DATABASES={

@@ -5,11 +5,19 @@
 // - `needs`: the folders of `packages` that it uses.
 // - `lifetime`: the seconds for which one of its credentials lasts.
 // - `start(site)`: starts it through a `Site`, and records its logins and accepted writes there.
-// - `steps`: what an agent does to `login`, to `visit` a page, to `write`, and before it may `leave` a page. A step is
-//   `{ goto: path }`, `{ fill: selector, value }`, `{ click: selector }`, `{ wait: selector }` or
-//   `{ expect: expression }`. The expression must give `true`, or else the reason. `$ID` in it is the write's id.
+// - `steps`: what an agent does to `login`, to `visit` a page, to `write`, and before it may `leave` a page. An action
+//   without steps can be left out. `$ID` in a step is the write's id. A step is one of:
+//   - `{ goto: path }`, `{ fill: selector, value }`, `{ click: selector }` or `{ wait: selector }`.
+//   - `{ expect: expression }`. The expression gives `true`, or else the reason why the agent stops.
+//   - `{ check: expression }`: the same, but the agent goes on after a fault.
+//   - `{ see: expression }`. The expression gives a text, which is compared with the one that a file leads to.
+//   If the application does not rotate, each agent has its own `$CHOICE` of `choices.mjs`. Each text that it sees, and
+//   the place of each write, must name that choice. It takes the steps `choose` once, then `secondTab` in another tab,
+//   and `look` after each write. `$TEAM` is the number of agents that start at the same time.
 // - `laterSeconds`: the pause before the later agent. Default: one lifetime. It is less if an idle session expires.
-// - `rotates`, `isPortable` and `slides` (it can end idle sessions): all default to true.
+// - `rotates`: it spends credentials, so agents cannot share a file. Default: true.
+// - `isPortable` and `slides` (it can end idle sessions): both default to true.
+// - `needsSessionStorage`: a file must hold that too, or else even one agent is logged out. Default: false.
 
 import { readdirSync } from 'node:fs';
 import { startCluster } from '../../support/cluster.mjs';
@@ -23,7 +31,8 @@ const APPS = readdirSync(new URL('../sites', import.meta.url))
 
 async function loadApp(name) {
   const { default: app } = await import(`../sites/${name}.mjs`);
-  return { name, laterSeconds: app.lifetime, rotates: true, isPortable: true, slides: true, ...app };
+  const defaults = { rotates: true, isPortable: true, slides: true };
+  return { name, laterSeconds: app.lifetime, ...defaults, ...app };
 }
 
 function refuse(message) {
@@ -91,7 +100,8 @@ export async function forEachApp({ defaults, agentCount, isParallel = false }, t
   async function testAll(packageNames) {
     for (const app of apps) {
       const site = await Site.start(app);
-      const job = { url: site.url, steps: app.steps, endpoint: cluster.env.PSP_ENDPOINT };
+      const restoresTab = app.needsSessionStorage ?? false;
+      const job = { url: site.url, steps: app.steps, endpoint: cluster.env.PSP_ENDPOINT, restoresTab };
       try {
         for (const packageName of packageNames) {
           await test({ app, site, packageName, agents: teams.get(packageName), job });

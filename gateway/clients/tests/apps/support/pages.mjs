@@ -12,6 +12,16 @@ export const formSteps = (user = '[name=username]', password = '[name=password]'
   { click: '[type=submit]' },
 ];
 
+/** Runs in the page. */
+function textsAt(selectors) {
+  const missing = selectors.find((selector) => !document.querySelector(selector));
+  if (missing) return `nothing at ${missing}`;
+  return [...document.querySelectorAll(selectors.join())].map((element) => element.textContent.trim()).join(' | ');
+}
+
+/** An expression for a step `see`: the text of all matching elements. Each selector must match. */
+export const textOf = (...selectors) => `(${textsAt})(${JSON.stringify(selectors)})`;
+
 export const FORM = '<input name="username"> <input name="password" type="password"> <input type="submit">';
 
 /** Runs in the page. */
@@ -36,6 +46,7 @@ function main(connecting) {
     await read();
   };
   window.app = {
+    client: connecting,
     loaded: read(),
     write: (id) => attempt((client) => client.write(id)),
     leave: async () => (await connecting).leave?.(),

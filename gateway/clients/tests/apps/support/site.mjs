@@ -45,19 +45,24 @@ export class Site {
     appendFileSync(this.#events, 'login\n');
   }
 
-  recordWrite(id) {
-    appendFileSync(this.#events, `write ${id}\n`);
+  /** `place` is the workspace or the record that the write has changed. */
+  recordWrite(id, place = '') {
+    appendFileSync(this.#events, `write ${id} ${place}\n`);
   }
 
   resetCounts() {
     writeFileSync(this.#events, '');
   }
 
-  /** The number of logins, and the id of each accepted write, as often as it was accepted. */
+  /** The number of logins, the id of each accepted write, as often as it was accepted, and the place of each id. */
   counts() {
     const lines = readFileSync(this.#events, 'utf8').split('\n');
-    const writes = lines.filter((line) => line.startsWith('write ')).map((line) => line.slice('write '.length));
-    return { logins: lines.filter((line) => line === 'login').length, writes };
+    const writes = lines.filter((line) => line.startsWith('write ')).map((line) => line.split(' '));
+    return {
+      logins: lines.filter((line) => line === 'login').length,
+      writes: writes.map(([, id]) => id),
+      places: new Map(writes.map(([, id, place]) => [id, place])),
+    };
   }
 
   /** Makes a server listen on a free port, and returns the port. */
@@ -83,12 +88,17 @@ export class Site {
     return server;
   }
 
-  /** Starts the application as a program, and sets `url`. `commandFor` gets the address that it must listen on. */
+  /**
+   * Starts the application as a program. `commandFor` gets the address that it must listen on, and may be async. `url`
+   * is set before that call.
+   */
   async spawn(commandFor, env) {
     const placeholder = await this.serve();
     const { port } = placeholder.address();
+    // A program needs a proxy to have an outage.
+    if (this.idleSeconds) await this.#serveProxy(port);
+    const [program, ...args] = await commandFor(`127.0.0.1:${port}`);
     await once(placeholder.close(), 'close');
-    const [program, ...args] = commandFor(`127.0.0.1:${port}`);
     const options = { cwd: this.folder, env: { ...process.env, EVENTS: this.#events, ...env } };
     const child = spawn(program, args, { ...options, stdio: ['ignore', 'ignore', 'inherit'] });
     const ended = once(child, 'exit');
@@ -100,8 +110,9 @@ export class Site {
       return socket.destroy();
     });
     if (child.exitCode !== null) throw new Error(`${program} ended with ${child.exitCode}`);
-    if (!this.idleSeconds) return;
-    // A program needs a proxy to have an outage.
+  }
+
+  async #serveProxy(port) {
     (await this.serve()).on('request', (request, response) => {
       const { method, url: path, headers } = request;
       const pass = (reply) => reply.pipe(response.writeHead(reply.statusCode, reply.rawHeaders));
