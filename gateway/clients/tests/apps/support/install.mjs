@@ -7,7 +7,10 @@ import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
 const PACKAGES = fileURLToPath(new URL('../packages', import.meta.url));
-const INSTALLED = fileURLToPath(new URL('../../../../../.run/apps', import.meta.url));
+const REPOSITORY = fileURLToPath(new URL('../../../../..', import.meta.url));
+const INSTALLED = join(REPOSITORY, '.run/apps');
+/** The variables of a script `install`. */
+const TOOLS = { DEBIAN: fileURLToPath(new URL('debian', import.meta.url)), REPOSITORY };
 
 /** The path of a file in an installed set of packages. */
 export const installed = (set, ...path) => join(INSTALLED, set, ...path);
@@ -28,7 +31,8 @@ export function install(set) {
   console.log(`apps: installing ${set} in ${cwd}`);
   rmSync(cwd, { recursive: true, force: true });
   cpSync(source, cwd, { recursive: true });
-  const run = (program, ...args) => execFileSync(program, args, { cwd, stdio: 'inherit' });
+  const env = { ...process.env, ...TOOLS };
+  const run = (program, ...args) => execFileSync(program, args, { cwd, env, stdio: 'inherit' });
   if (files.includes('package-lock.json')) {
     run('npm', 'ci', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error');
     // Node.js resolves a package's name from the folder of the importing module.
