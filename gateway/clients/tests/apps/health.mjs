@@ -20,7 +20,7 @@ const IDLE_LIFETIMES = 5;
 const MAX_DOUBTS = 1;
 
 const [parts, packages] = [chosen('PARTS', ['outage', 'logout', 'idle']), chosen('PACKAGES', PACKAGES)];
-const apps = (await chosenApps()).filter((app) => app.isPortable);
+const apps = (await chosenApps()).filter((app) => app.isPortable && app.endsSessions);
 const cluster = await startCluster(1);
 const { PSP_ENDPOINT: endpoint, PSP_API_KEY: apiKey } = cluster.env;
 const { PSP } = await import(join(TESTED, 'js/dist/index.js'));

@@ -16,7 +16,7 @@
 //   and `look` after each write. `$TEAM` is the number of agents that start at the same time.
 // - `laterSeconds`: the pause before the later agent. Default: one lifetime. It is less if an idle session expires.
 // - `rotates`: it spends credentials, so agents cannot share a file. Default: true.
-// - `isPortable` and `slides` (it can end idle sessions): both default to true.
+// - `isPortable`, `endsSessions` (it sets `site.logOut`) and `slides` (it can end idle sessions): all default to true.
 // - `needsSessionStorage`: a file must hold that too, or else even one agent is logged out. Default: false.
 
 import { readdirSync } from 'node:fs';
@@ -31,7 +31,7 @@ const APPS = readdirSync(new URL('../sites', import.meta.url))
 
 async function loadApp(name) {
   const { default: app } = await import(`../sites/${name}.mjs`);
-  const defaults = { rotates: true, isPortable: true, slides: true };
+  const defaults = { rotates: true, isPortable: true, endsSessions: true, slides: true };
   return { name, laterSeconds: app.lifetime, ...defaults, ...app };
 }
 
