@@ -6,13 +6,21 @@ import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { chosen, countIn, forEachApp, printTable, remarksOf } from './support/harness.mjs';
 
-const APPS = ['better-auth', 'simplejwt', 'express-oidc'];
+const APPS = ['better-auth', 'long-cookie', 'sealed-session', 'simplejwt', 'express-oidc'];
 const WORK = { task: 'work', visits: 50, seconds: 0, pause: 0.2 };
-/** The highest ratios without a delay. */
+/** The highest ratios: wherever agents need not wait for each other, and otherwise without a delay. */
 const [BOUND, ROTATING_BOUND] = [1.1, 1.5];
 
-const roundTrips = chosen('DELAYS', ['0', '50']).map(Number);
-const runs = countIn('RUNS', 1);
+const roundTrips = chosen('DELAYS', ['0', '50'], ['50']).map(Number);
+const teamSizes = chosen('AGENTS', ['1', '2', '3'], ['3', '1']).map(Number);
+const runs = countIn('RUNS', 3);
+
+/** The highest ratio that we aim for, if there is an aim. */
+function boundOf(app, teamSize, roundTrip) {
+  if (teamSize === 1) return app.renewsCookie ? undefined : BOUND;
+  if (!app.rotates) return BOUND;
+  return roundTrip === 0 ? ROTATING_BOUND : undefined;
+}
 
 const mean = (values) => values.reduce((sum, value) => sum + value) / values.length;
 
@@ -64,22 +72,26 @@ async function measure(setting, bound) {
   const ratioOf = ({ file, use }) => use / file;
   if (runs > 1) console.log(`pairs: ${pairs.map((pair) => ratioOf(pair).toFixed(2)).join(' ')}`);
   const median = pairs.sort((left, right) => ratioOf(left) - ratioOf(right))[Math.floor(runs / 2)];
-  const verdict = bound ? `at most ${bound}: ${ratioOf(median) <= bound ? 'met' : 'MISSED'}` : '';
+  const verdict = bound ? `at most ${bound}: ${ratioOf(median) <= bound ? 'met' : 'MISSED'}` : 'none';
   return [`${median.file.toFixed(1)} s`, `${median.use.toFixed(1)} s`, ratioOf(median).toFixed(2), verdict];
 }
 
 const rows = [];
-await forEachApp({ defaults: APPS, agentCount: 3 }, async ({ app, site, packageName, agents, job }) => {
+const choice = { defaults: APPS, agentCount: Math.max(...teamSizes) };
+await forEachApp(choice, async ({ app, site, packageName, agents, job }) => {
   for (const roundTrip of roundTrips) {
     const endpoint = roundTrip ? await delayed(site, job.endpoint, roundTrip) : job.endpoint;
-    const bound = roundTrip ? undefined : app.rotates ? ROTATING_BOUND : BOUND;
-    const cells = await measure({ site, agents, job: { ...job, endpoint } }, bound).catch((error) => {
-      console.log(error.message);
-      process.exitCode = 1;
-      return ['', '', '', 'FAIL, an agent failed'];
-    });
-    rows.push([app.name, packageName, `${roundTrip} ms`, ...cells]);
-    console.log(rows.at(-1).join('  '));
+    for (const teamSize of teamSizes) {
+      const setting = { site, agents: agents.slice(0, teamSize), job: { ...job, endpoint } };
+      const cells = await measure(setting, boundOf(app, teamSize, roundTrip)).catch((error) => {
+        console.log(error.message);
+        process.exitCode = 1;
+        return ['', '', '', 'FAIL, an agent failed'];
+      });
+      const team = teamSize === 1 ? 'alone' : `${teamSize} agents`;
+      rows.push([app.name, packageName, team, `${roundTrip} ms`, ...cells]);
+      console.log(rows.at(-1).join('  '));
+    }
   }
 });
-printTable([['app', 'package', 'delay', 'files', 'use', 'ratio', 'aim'], ...rows]);
+printTable([['app', 'package', 'team', 'delay', 'files', 'use', 'ratio', 'aim'], ...rows]);

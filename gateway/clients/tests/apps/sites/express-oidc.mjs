@@ -56,6 +56,7 @@ export default {
   kind: 'the server spends a token in its cookie, on any page',
   needs: ['oidc'],
   lifetime,
+  renewsCookie: true,
   steps: PROVIDER_STEPS,
   start,
 };

@@ -102,6 +102,7 @@ export default {
   kind: 'a new cookie at each load; the old one expires 10 s later',
   needs: ['openauth'],
   lifetime,
+  renewsCookie: true,
   steps: PROVIDER_STEPS,
   start,
 };
