@@ -19,7 +19,6 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use parking_lot::RwLock;
 
@@ -43,8 +42,6 @@ const FORK: &str = "fork";
 const TABLET: &str = "tablet-";
 const SNAPSHOT_DIR: &str = "snapshot-";
 const DRAFT: &str = ".draft";
-/// A transfer without progress for this long has been abandoned.
-const ABANDONED_AFTER: Duration = Duration::from_mins(5);
 
 /// One group's directory, with its tablet open.
 #[derive(Debug)]
@@ -126,21 +123,6 @@ impl DiskGroupStorage {
             next: AtomicU64::new(newest + 1),
         };
         Ok((home, snapshot))
-    }
-
-    /// Removes a partly received snapshot if its transfer was abandoned.
-    fn remove_abandoned_transfer(&self) -> Result<(), TabletError> {
-        let staging = self.directory.join(STAGING);
-        let is_old = |name: &String| {
-            let about = fs::metadata(staging.join(name)).and_then(|about| about.modified());
-            let age = about.ok().and_then(|at| at.elapsed().ok());
-            age.is_some_and(|age| age > ABANDONED_AFTER)
-        };
-        let arrived = names(&staging)?;
-        match !arrived.is_empty() && arrived.iter().all(is_old) {
-            true => remove_dir(&staging),
-            false => Ok(()),
-        }
     }
 
     /// Builds a tablet from staged files, without making it current. Reads and checks every value unless `verified`.
@@ -317,7 +299,6 @@ impl GroupStorage for DiskGroupStorage {
     }
 
     fn obsolete_files(&self, snapshot: Option<u64>) -> Result<Vec<String>, TabletError> {
-        self.remove_abandoned_transfer()?;
         let tablet = read_pointer(&self.directory)?;
         let mut found = names(&self.directory)?;
         found.retain(|name| {

@@ -5,13 +5,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use model::id::{SessionId, TenantId};
 use model::state::{Key, StateRead as _, StateWrite as _};
 
-use crate::fixture::{Fixture, chunk, value};
+use crate::fixture::{Fixture, assert_holds, chunk, commit, receive_all, value};
 
 /// Number of sessions. Only a few keys are deleted, so live keys surround each of them.
 const SESSIONS: u32 = 3000;
@@ -78,6 +78,34 @@ fn a_transfer_delays_the_purge_only_while_it_runs() {
     drop(receiver);
     assert!(store.purge_erased(&|| true).unwrap());
     assert_eq!(count_on_disk(&fixture.directory(), &wanted), 0);
+}
+
+/// Dates all files below `folder` a day back.
+fn backdate(folder: &Path) {
+    let yesterday = SystemTime::now() - Duration::from_hours(24);
+    for entry in fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            backdate(&path);
+        } else if let Ok(file) = fs::File::open(&path) {
+            file.set_modified(yesterday).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_purge_leaves_a_snapshot_that_has_long_waited_for_its_install() {
+    let source = Fixture::rocksdb();
+    let leader = source.open();
+    commit(&leader.current(), 0..20, 3000);
+    let snapshot = leader.checkpoint().unwrap().seal().unwrap();
+    let fixture = Fixture::rocksdb();
+    let store = fixture.open();
+    let receiver = receive_all(&store, &snapshot);
+    backdate(&fixture.directory());
+    let purged = store.purge_erased(&|| true);
+    assert_holds(&*store.install(&receiver).unwrap().view(), 20, 3000);
+    assert!(purged.is_err(), "the received files may hold removed keys");
 }
 
 #[test]
