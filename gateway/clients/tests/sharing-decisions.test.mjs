@@ -45,6 +45,8 @@ table('what a cookie can hold', shapeIn, { name: 'app', value: noise(200), path:
   [{ name: 'XSRF-TOKEN' }, 'id'],
   [{ value: 'one' }, 'state'],
   [{ name: 'current_workspace', value: noise(32) }, 'state'],
+  [{ name: 'activeOrgId', value: noise(32) }, 'state'],
+  [{ name: 'account_id', value: noise(32) }, 'state'],
   [{ name: 'team_session', value: noise(32) }, 'id'],
   [{ name: 'oauth_nonce' }, 'state'],
   [{ name: 'AWSALB' }, 'state'],
@@ -176,9 +178,19 @@ table('what an effect shows', cookies.lessonsOf, { effect: 'rotated', isOrdinary
   [{ reason: 'short', wasStored: false }, ['short']],
   [{ reason: 'opaque', effect: 'diverged' }, ['opaque']],
   [{ reason: 'opaque', effect: 'diverged', isOrdinary: false }, []],
-  [{ reason: 'readable', effect: 'diverged', isOrdinary: false }, ['readable']],
-  [{ reason: 'readable', effect: 'along' }, ['companion']],
+  [{ reason: 'readable', effect: 'diverged', isOrdinary: false }, []],
+  [{ reason: 'readable', effect: 'along' }, []],
   [{ reason: 'short', effect: 'overridden' }, []],
+]);
+
+table('what a refresh shows by replacing a cookie', (it) => cookies.lessonsOfRefresh(it, it.hasOther), EVIDENCE, [
+  [{}, ['refresh']],
+  [{ hasOther: true }, ['refresh']],
+  [{ known: ['opaque'] }, []],
+  [{ shape: 'jwt' }, ['refresh']],
+  [{ shape: 'jwt', hasOther: true }, ['readable']],
+  [{ shape: 'jwt', known: ['readable'] }, []],
+  [{ shape: 'framework' }, []],
 ]);
 
 table('what a success shows', ({ reason }) => cookies.lessonsOfSuccess(reason), {}, [
@@ -257,6 +269,15 @@ table('the wait for a turn', (it) => requests.patienceOf(it.need, it.hasWaitedIn
   [{ need: 'precaution' }, 20_000],
   [{ need: 'untried' }, 5_000],
   [{ need: 'precaution', hasWaitedInVain: true }, 1_000],
+]);
+
+table('a request only refreshes', requests.isMereRefresh, { fields: [], mayRefresh: true, onlyRefreshes: false }, [
+  [{}, true],
+  [{ fields: [{ part: 'headers' }] }, true],
+  [{ fields: [{ part: 'body' }] }, false],
+  [{ fields: [{ part: 'body' }], onlyRefreshes: true }, true],
+  [{ fields: [{ part: 'body' }], pattern: 'own' }, true],
+  [{ mayRefresh: false }, false],
 ]);
 
 table('what a response says about its cookies', requests.resultOf, { headers: {} }, [

@@ -223,6 +223,79 @@ test("a refusal that another credential explains leaves an agent's session alone
   }
 });
 
+test('a refusal of another record or another method at a path leaves the session alone', async (t) => {
+  const login = await withSession('framework', (_, url) => url.endsWith('?id=7'));
+  const { serve } = login.site;
+  login.site.serve = (request) => (request.method === 'POST' ? { status: 401 } : serve(request));
+  await login.use(async (running) => {
+    await running.goto('/reports?project=one');
+    await running.goto('/reports');
+    await caughtUp(t, login, () => login.use((page) => page.goto('/?project=two')));
+    for (const refused of [() => running.goto('/reports?id=7'), () => running.fetch('/reports', { body: 'a=b' })]) {
+      assert.equal((await refused()).status, 401);
+      assert.equal((await running.goto('/reports')).json.project, 'one');
+    }
+  });
+  assert.deepEqual([await kindsIn(login), login.warnings], [{ app: 'separate' }, []]);
+});
+
+for (const [format, path] of [
+  ['jwt', '/auth/refresh'],
+  ['opaque', '/auth/refresh'],
+  ['opaque', '/session/renew'],
+]) {
+  test(`a cookie that is ${format} and is all that ${path} gets is its refresh token`, async () => {
+    const { read, write } = FORMATS[format];
+    const login = await loggedIn((token) => jar(cookie('jid', write({ token }))));
+    const { site, use, warnings } = login;
+    site.serve = ({ headers }) => {
+      const token = site.rotate(read(cookiesIn(headers.cookie).jid).token);
+      return token ? { cookies: [cookie('jid', write({ token }))] } : { status: 403 };
+    };
+    const refresh = async (page) => assert.equal((await page.fetch(path, { method: 'POST' })).status, 200);
+    const work = async (first, second) => {
+      for (const page of [first, second, first]) await refresh(page);
+    };
+    await use((first) => use((second) => work(first, second)));
+    await use(refresh);
+    assert.deepEqual([site.reuses, warnings, await kindsIn(login)], [0, [], { jid: 'shared' }]);
+  });
+}
+
+test("a choice that another agent has saved does not come with a rotation, nor go with another host's", async () => {
+  const choice = (value, more) => cookie('view', value, { httpOnly: false, ...more });
+  const [usual, other] = [random(32), random(32)];
+  const elsewhere = { domain: `app.${SITE}` };
+  const login = await loggedIn((token) => jar(cookie('sid', token), choice(usual), choice(usual, elsewhere)));
+  const { name, use } = login;
+  await use(async (running) => {
+    await use((page) => page.setCookies([choice(other)]));
+    await use(async (page) => {
+      page.setCookies([choice(other, elsewhere)]);
+      await page.goto();
+      page.setCookies([choice(usual, elsewhere)]);
+      await running.goto();
+      const stored = (await psp.load(name)).cookies.find(({ domain }) => domain === elsewhere.domain);
+      assert.equal(stored.value, usual);
+    });
+    const views = running.state.cookies.filter((it) => it.name === 'view').map(({ value }) => value);
+    assert.deepEqual(views, [usual, usual]);
+  });
+});
+
+test('a last save does not bring back a separate cookie that another agent has renewed', async () => {
+  const session = () => cookie('app', FORMATS.framework.write({ user: 'ada' }));
+  const remembered = () => cookie('remember', FORMATS.opaque.write({ user: 'ada' }));
+  const { name, site, use } = await loggedIn(() => jar(session(), remembered()));
+  const renewed = remembered();
+  site.serve = ({ url }) => ({ cookies: url.endsWith('/back') ? [session(), renewed] : [session()] });
+  await use(async (late) => {
+    await late.goto();
+    await use((page) => page.goto('/back'));
+  });
+  assert.equal((await psp.load(name)).cookies.find((it) => it.name === 'remember').value, renewed.value);
+});
+
 test('a silent sign-in that leaves a changed session as it is replaces no login', async () => {
   const { site, use, status } = await withSession('framework');
   await use(async (page) => {

@@ -23,7 +23,7 @@ import { type Lists, type Reason, entryOf, nameIn, storedReasons } from './treat
 import type { Updates } from './updates.js';
 
 /** These change no agent's requests, or only spare a few turns. So they wait for the end of the work. */
-const UNHURRIED: Reason[] = ['token', 'framework', 'sealed', 'companion', 'short', 'storage', 'unchanged'];
+const UNHURRIED: Reason[] = ['token', 'framework', 'sealed', 'short', 'storage', 'unchanged'];
 const OPTIONS: Reason[] = ['separate', 'rotating'];
 /** A second trace of a value shows that it works twice, and a third shows no more. */
 const MAX_TRACES = 2;

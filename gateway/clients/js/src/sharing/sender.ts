@@ -8,7 +8,7 @@ import type { Exchange, Reply } from './exchange.js';
 import type { Parts } from './logins.js';
 import { endpointOf } from './patterns.js';
 import type { Observation } from './protocol/cookies.js';
-import { RESPONSE_MS, resultOf } from './protocol/request-rules.js';
+import { RESPONSE_MS, isMereRefresh, resultOf } from './protocol/request-rules.js';
 import type { Purpose } from './protocol/requests.js';
 import { hostOf } from './states.js';
 
@@ -71,13 +71,14 @@ export class Sender {
     const siteOf = ({ url }: SiteRequest) => copy.siteOf(hostOf(url));
     const isBesideSignIn = [...this.#signIns].map(siteOf).includes(siteOf(request));
     const observation = {
+      method: request.method,
       url: request.url,
       header: request.headers.cookie ?? '',
       hasBearer: purpose.fields.some(({ part }) => part === 'headers'),
       carried,
       result: resultOf(reply),
       changesUser: exchange.changesUser === true || isBesideSignIn,
-      isRefresh: purpose.onlyRefreshes || purpose.pattern === 'own',
+      isRefresh: isMereRefresh(purpose),
     };
     return { reply, observation };
   }

@@ -44,7 +44,17 @@ export interface Treatment {
 
 const ORDER = Object.keys(TREATMENTS) as Reason[];
 /** What no agent can tell from a cookie's value. It is kept in `rotating`, which does not fill up with traces. */
-const LASTING: Reason[] = ['separate', 'rotating', 'refused', 'code', 'refresh', 'readable', 'state', 'opaque'];
+const LASTING: Reason[] = [
+  'separate',
+  'rotating',
+  'refused',
+  'code',
+  'refresh',
+  'companion',
+  'readable',
+  'state',
+  'opaque',
+];
 
 /** The name of the credential that an entry of a list is about. */
 export function nameIn(entry: string): string {

@@ -160,12 +160,22 @@ export interface Experience {
 
 /** What an effect shows about a cookie, for other agents and for people. */
 export function lessonsOf({ effect, reason, isOrdinary, wasStored }: Experience): Reason[] {
-  if (effect === 'along') return ['companion'];
   // A refresh may have replaced it, which its own observation decides.
-  if (effect === 'diverged') return reason === 'opaque' && !isOrdinary ? [] : [reason];
+  if (effect === 'diverged') return ['opaque', 'readable'].includes(reason) && !isOrdinary ? [] : [reason];
   if (effect !== 'rotated') return [];
   if (!isOrdinary || !wasStored) return [reason];
   return reason === 'short' ? ['replaced'] : ['replaced', reason];
+}
+
+/**
+ * What it shows that a refresh has replaced a cookie. One that has also changed on an ordinary request is merely
+ * written anew. A readable one is an access token if the login `hasOtherToken`.
+ */
+export function lessonsOfRefresh(evidence: Evidence, hasOtherToken: boolean): Reason[] {
+  const reason = reasonOf(evidence);
+  if (evidence.known.includes(reason)) return [];
+  if (reason === 'readable') return [hasOtherToken ? 'readable' : 'refresh'];
+  return reason === 'opaque' ? ['refresh'] : [];
 }
 
 /** What a success shows about its request's cookie. A short one is tried only by a request that has a turn. */

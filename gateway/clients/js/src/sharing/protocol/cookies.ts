@@ -30,7 +30,7 @@ import {
   textOf,
 } from './families.js';
 import { isExpiredJwt, shapeOf } from './shapes.js';
-import { Suspicions, attemptOf, reactionTo, tracesOf } from './suspicions.js';
+import { Suspicions, type Target, attemptOf, reactionTo, tracesOf } from './suspicions.js';
 
 /** Names of credentials that a rotation can bring back, after they had expired before the login was loaded. */
 const RETURNING_NAME = /token|access|refresh|sess/i;
@@ -39,8 +39,7 @@ const RETURNING_NAME = /token|access|refresh|sess/i;
 export type Carried = Map<string, string>;
 
 /** A request that has its response, or has been given up. */
-export interface Observation {
-  url: string;
+export interface Observation extends Target {
   /** Its `Cookie` header. */
   header: string;
   /** Whether it has a token in another header. */
@@ -123,9 +122,7 @@ export class Cookies {
   /** What a request has of the families at its host. Its response may also replace a cookie with another path. */
   carried(url: string): Carried {
     const address = new URL(url);
-    const atHost = this.table
-      .followed()
-      .filter(({ family }) => family.some((it) => isSentTo({ ...it, path: '/' }, address)));
+    const atHost = this.table.followed().filter(({ family }) => isAtHost(family, address));
     return new Map(atHost.map(({ credential: { key } }) => [key, textOf(this.table.base.get(key))]));
   }
 
@@ -199,7 +196,12 @@ export class Cookies {
         domains.has(cookie.domain) && (this.isSeparate(cookie) || this.table.mayTravel(this.table.familyOf(cookie))),
     );
     const isDoubtful = changed.some((cookie) => this.table.get(familyKey(cookie))?.state === 'overridden');
-    return { places: [...new Set(bundle.map(cookieKey))], mayOverwrite: !isDoubtful && !this.isBehind };
+    // The agent still has the value that it was given, and the site may have spent that for the stored one.
+    const isOvertaken = (key: string) =>
+      textOf(own.get(key)) === textOf(this.table.base.get(key)) &&
+      textOf(own.get(key)) !== textOf(this.table.stored.get(key));
+    const hasOlder = bundle.some((cookie) => this.isSeparate(cookie) && isOvertaken(familyKey(cookie)));
+    return { places: [...new Set(bundle.map(cookieKey))], mayOverwrite: !isDoubtful && !hasOlder && !this.isBehind };
   }
 
   /** The separate credentials of a site's group that could be spent, with the values that the agent was given. */
@@ -228,7 +230,8 @@ export class Cookies {
       credential.state = 'following';
       if (isReplaced) renewedSites.add(credential.site);
     }
-    const companions = this.#companions(this.table.stored, renewedSites);
+    const isCompanion = (key: string) => this.table.isCompanion(this.table.stored.get(key) as Family);
+    const companions = this.#companions(this.table.stored, renewedSites).filter(isCompanion);
     const cookies = [...taken, ...companions].flatMap((key) =>
       replacement(present.get(key), this.table.stored.get(key)),
     );
@@ -265,6 +268,9 @@ export class Cookies {
     const sites = new Set(rotated.map(({ site }) => site));
     const isRenewed = (key: string) => observations.some((it) => renews(it, present.get(key)));
     const along = [...this.#companions(present, sites), ...this.#returned(present, sites, isRefresh)].filter(isRenewed);
+    for (const family of along.map((key) => present.get(key) as Family)) {
+      if (this.table.mayTravel(family)) this.table.noteCompanion(family);
+    }
     for (const [credential, effect] of effects) {
       this.#apply(credential, along.includes(credential.key) ? 'along' : effect, isOrdinary);
     }
@@ -286,14 +292,14 @@ export class Cookies {
 
   #noteAccepted(present: Families, observation: Observation, nowMs: number): void {
     const { url, header } = observation;
-    for (const key of this.suspicions.accepted(url, nowMs)) this.table.get(key)?.learned.add('refused');
+    for (const key of this.suspicions.accepted(observation, nowMs)) this.table.get(key)?.learned.add('refused');
     for (const { credential, family } of this.table.at(url)) {
       const evidence = this.table.evidenceOf(family);
       for (const lesson of rules.lessonsOfSuccess(rules.reasonOf(evidence))) credential.learned.add(lesson);
       const given = this.table.base.get(credential.key) ?? [];
       const isReplaced = isInHeader(given, header) && renews(observation, present.get(credential.key));
       if (isReplaced && credential.state === 'diverged' && rules.leavesTraces(evidence)) {
-        this.suspicions.replaced(credential, attemptOf(textOf(given), url, nowMs));
+        this.suspicions.replaced(credential, attemptOf(textOf(given), observation, nowMs));
       }
     }
   }
@@ -306,7 +312,7 @@ export class Cookies {
       const sent = textOf(sentAs(family, observation.header));
       if (sent === '' || !rules.isSuspect(this.table.evidenceOf(family))) continue;
       if (this.#mayHaveExpired(site, observation, nowMs)) continue;
-      const refusal = this.suspicions.refused(credential, attemptOf(sent, observation.url, nowMs));
+      const refusal = this.suspicions.refused(credential, attemptOf(sent, observation, nowMs));
       const newest = textOf(this.table.stored.get(key));
       const hasNewer =
         newest !== '' && newest !== textOf(this.table.base.get(key)) && !copy.isIn(copy.superseded, site);
@@ -380,10 +386,13 @@ export class Cookies {
     return this.#isSetAtSignIn(own) ? 'signIn' : 'new';
   }
 
-  /** A cookie that has also changed on an ordinary request is merely encrypted anew. */
   #noteRefreshed(credential: Credential, family: Family): void {
-    const evidence = this.table.evidenceOf(family);
-    if (rules.reasonOf(evidence) === 'opaque' && !evidence.known.includes('opaque')) credential.learned.add('refresh');
+    const login = this.#copy.part(this.#copy.base, credential.site);
+    const tokenCookies = [...familiesOf(login.cookies).values()].filter(hasToken);
+    const hasOtherToken = hasRefreshToken(login) || tokenCookies.length > 0;
+    for (const lesson of rules.lessonsOfRefresh(this.table.evidenceOf(family), hasOtherToken)) {
+      credential.learned.add(lesson);
+    }
   }
 
   #effectOn({ credential, family }: Followed, present: Families, seen: Observation[], isRefresh: boolean): Effect {
@@ -421,7 +430,12 @@ export class Cookies {
   }
 }
 
-/** Whether a response can have set a family: its request did not have that value yet. */
-function renews({ header }: Observation, family: Family = []): boolean {
-  return family.length > 0 && !isInHeader(family, header);
+/** Whether a family is one of a host, at any path. */
+function isAtHost(family: Family, address: URL): boolean {
+  return family.some((cookie) => isSentTo({ ...cookie, path: '/' }, address));
+}
+
+/** Whether a response can have set a family: it is one of that host, and the request did not have its value yet. */
+function renews({ url, header }: Observation, family: Family = []): boolean {
+  return isAtHost(family, new URL(url)) && !isInHeader(family, header);
 }

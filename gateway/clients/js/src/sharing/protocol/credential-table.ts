@@ -121,6 +121,16 @@ export class CredentialTable {
     return mayTravel(this.evidenceOf(family), isCredentialFamily(family));
   }
 
+  /** Notes that a response has renewed a family together with a shared one. It need not be a credential. */
+  noteCompanion(family: Family): void {
+    this.#enter(familyKey(family[0] as Cookie), family).learned.add('companion');
+  }
+
+  /** Whether any agent has seen that. Otherwise, a new stored value is what another agent has left at its end. */
+  isCompanion(family: Family): boolean {
+    return this.evidenceOf(family).known.includes('companion');
+  }
+
   #enter(key: string, family: Family): Credential {
     const site = this.siteOf(family);
     const credential = this.get(key) ?? {

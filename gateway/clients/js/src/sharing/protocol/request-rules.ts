@@ -59,6 +59,12 @@ export function patienceOf(need: Need, hasWaitedInVain: boolean): number | undef
   return PATIENCE_MS[hasWaitedInVain ? 'again' : need];
 }
 
+/** Whether a request does nothing but refresh. One that is only vaguely named so must have no arguments. */
+export function isMereRefresh({ fields, mayRefresh, onlyRefreshes, pattern }: Purpose): boolean {
+  const hasArguments = fields.some(({ part }) => part !== 'headers');
+  return onlyRefreshes || pattern === 'own' || (mayRefresh && !hasArguments);
+}
+
 /** What a response says about its request's cookies. */
 export function resultOf(response: SiteResponse | undefined): Observation['result'] {
   if (!response) return 'other';

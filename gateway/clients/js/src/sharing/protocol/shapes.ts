@@ -47,7 +47,8 @@ const SEALED_FORMATS = [
 ];
 const SEALED_NAME = /oauth|oidc|openid|tokens/i;
 const ACCESS_NAME = /access.?token|bearer/i;
-const CHOICE_NAME = /workspace|tenant|organi[sz]ation|(^|[._-])(org|team|project|cart|basket|locale|lang|theme)/i;
+const CHOICE_NAME =
+  /workspace|tenant|organi[sz]ation|(^|[._-])(org|team|project|account|store|cart|basket|locale|lang|theme)/i;
 const CREDENTIAL_WORD = /sess|auth|sid|token/i;
 
 const shapes = new WeakMap<Family, Shape>();
@@ -81,12 +82,17 @@ function findShape(family: Family): Shape {
   if (json !== undefined) return 'json';
   const isChunked = partsOf(family).length > 1 && value.length >= MIN_CHUNKED_LENGTH;
   if (isChunked || SEALED_FORMATS.some((format) => format.test(value))) return 'sealed';
-  if (CHOICE_NAME.test(name) && !CREDENTIAL_WORD.test(name)) return 'state';
+  if (isChoiceName(name)) return 'state';
 
   const unsigned = SIGNED.exec(value)?.[1] ?? value;
   if (unsigned.length <= MAX_ID_LENGTH) return isOpaque(unsigned) || isLoginName(name) ? 'id' : 'state';
   if (SEALED_NAME.test(name)) return 'sealed';
   return ACCESS_NAME.test(name) ? 'id' : 'opaque';
+}
+
+function isChoiceName(name: string): boolean {
+  const words = name.replace(/([a-z])([A-Z])/g, '$1_$2');
+  return CHOICE_NAME.test(words) && !CREDENTIAL_WORD.test(name);
 }
 
 /** The chunks of a family in their order, without its signature. */

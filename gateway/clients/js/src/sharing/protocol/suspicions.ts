@@ -6,7 +6,6 @@
 // - A trace: an agent notes that the site has replaced a stored value, and the site then keeps refusing that value to
 //   another agent.
 
-import { endpointOf } from '../patterns.js';
 import type { Lists } from '../treatments.js';
 import { hashOf } from './answers.js';
 
@@ -20,6 +19,12 @@ const DIGEST_LENGTH = 10;
 export interface Named {
   site: string;
   name: string;
+}
+
+/** What a request asks for. A site may allow one record or one method at a path, and refuse another. */
+export interface Target {
+  method: string;
+  url: string;
 }
 
 /** A request with one value of a cookie. Value and endpoint are digests. */
@@ -47,9 +52,9 @@ export function digestOf(text: string): string {
   return hashOf(text).slice(0, DIGEST_LENGTH);
 }
 
-/** A request to a URL with a family whose `textOf` is `text`. */
-export function attemptOf(text: string, url: string, atMs: number): Attempt {
-  return { value: digestOf(text), endpoint: digestOf(endpointOf(url)), atMs };
+/** A request with a family whose `textOf` is `text`. */
+export function attemptOf(text: string, { method, url }: Target, atMs: number): Attempt {
+  return { value: digestOf(text), endpoint: digestOf(`${method} ${url}`), atMs };
 }
 
 /** The entry of `steady` that stores a trace: an accepted attempt whose value the site has replaced. */
@@ -101,8 +106,8 @@ export class Suspicions {
   readonly #accepted = new Map<string, number>();
 
   /** Notes a success, and returns the keys of the families whose trial it has decided. */
-  accepted(url: string, atMs: number): string[] {
-    const { endpoint } = attemptOf('', url, atMs);
+  accepted(target: Target, atMs: number): string[] {
+    const { endpoint } = attemptOf('', target, atMs);
     this.#accepted.delete(endpoint);
     this.#accepted.set(endpoint, atMs);
     const [oldest = ''] = this.#accepted.keys();
