@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use model::id::{SessionId, TenantId};
@@ -80,15 +80,14 @@ fn a_transfer_delays_the_purge_only_while_it_runs() {
     assert_eq!(count_on_disk(&fixture.directory(), &wanted), 0);
 }
 
-/// Dates all files below `folder` a day back.
+/// Makes all files below `folder` look old.
 fn backdate(folder: &Path) {
-    let yesterday = SystemTime::now() - Duration::from_hours(24);
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             backdate(&path);
         } else if let Ok(file) = fs::File::open(&path) {
-            file.set_modified(yesterday).unwrap();
+            file.set_modified(UNIX_EPOCH).unwrap();
         }
     }
 }
