@@ -264,7 +264,8 @@ for (const [format, path] of [
 
 test("a choice that another agent has saved does not come with a rotation, nor go with another host's", async () => {
   const choice = (value, more) => cookie('view', value, { httpOnly: false, ...more });
-  const [usual, other] = [random(32), random(32)];
+  const usual = random(32);
+  const other = random(32);
   const elsewhere = { domain: `app.${SITE}` };
   const login = await loggedIn((token) => jar(cookie('sid', token), choice(usual), choice(usual, elsewhere)));
   const { name, use } = login;

@@ -67,7 +67,8 @@ export class KeptLogin {
   static async load(name: string, given: KeepOptions, { mayBeFree = false } = {}): Promise<KeptLogin> {
     const { sites, refresh, separate, rotating } = given;
     checkUseOptions({ refresh, separate, rotating });
-    const [options, psp] = [{ sites: sites && parseSites(sites), refresh, separate, rotating }, connect()];
+    const options = { sites: sites && parseSites(sites), refresh, separate, rotating };
+    const psp = connect();
     await psp.status(name).catch((error: unknown) => throwWithSimilar(name, error)).catch((error: Error) => {
       if (!mayBeFree || !hasCode(error, 'session_not_found')) throw error;
       say(`warning: ${error.message}`);
