@@ -185,7 +185,7 @@ async fn a_hundred_thousand_reads_with_a_token_and_none_is_stale() {
             .until_read(US, clients.key("payg"), &sessions[0].id)
             .await;
         until_count(&counters.reads, 40_000).await;
-        EU.for_each(|node| cluster.dev_node("start", node));
+        cluster.dev_nodes("start", EU);
         until_well(&cluster, Duration::from_mins(1)).await;
         let back = counters.reads.load(Ordering::Relaxed);
         println!("eu is back after {back} reads");
@@ -279,7 +279,7 @@ async fn a_region_is_killed_under_load_and_returns_after_many_writes() {
     println!("{behind} of 50 sessions with geo had acknowledged writes that their successor lacks");
     let more = writes_elsewhere(&clients).await;
     let back = Instant::now();
-    EU.for_each(|node| cluster.dev_node("start", node));
+    cluster.dev_nodes("start", EU);
     until_well(&cluster, minutes() + Duration::from_mins(1)).await;
     let most = EU.map(|node| memory(cluster.node(node).pid, "VmHWM") / MIB);
     let most = most.max().unwrap_or(0);
