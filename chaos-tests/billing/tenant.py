@@ -130,7 +130,8 @@ class Tenant:
         made = self.call("POST", f"keys/{name}/rotate", {"graceSeconds": grace}, once=True)
         new = self.keys[made["id"]] = Key(self.cluster.now(), old.end)
         self.history.keys.append(new)
-        old.end = min(old.end, new.start + (grace * 1000 if grace > 86_400 else 0))
+        grace_end = min(old.end, new.start + grace * 1000)
+        old.end = grace_end if grace_end > new.start + DAY + 60_000 else new.start
 
     def change_regions(self) -> None:
         """Changes the regions or the copies. The owner's key is rotated, so that every gateway takes it."""

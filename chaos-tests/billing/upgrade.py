@@ -29,6 +29,16 @@ def is_booked(tenant: Tenant) -> bool:
     return ledger.count('"kind":"session"') >= len(tenant.history.activations)
 
 
+def amounts_of(invoice: Json) -> list[int]:
+    """The total and the lines, before an SLA credit and what that carries forward.
+
+    A pause between two visits counts as an outage only if the first visit was long enough to report its calls.
+    """
+    lines = [(line["item"] in ("slaCredit", "carriedForward"), line["microDollars"]) for line in invoice["lines"]]
+    credit = sum(amount for is_credit, amount in lines if is_credit)
+    return [invoice["totalMicroDollars"] - credit, *sorted(amount for is_credit, amount in lines if not is_credit)]
+
+
 def go_on(tenants: list[Tenant], new: Path | None) -> dict[str, list[int]]:
     """Plays the rest of the month, after an upgrade if `new` is set. Returns each invoice's total and its amounts."""
     cluster, amounts = tenants[0].cluster, {}
@@ -41,8 +51,7 @@ def go_on(tenants: list[Tenant], new: Path | None) -> dict[str, list[int]]:
         paths = [f"{tenant.path}/invoices/{month}" for tenant in tenants for month in MONTHS]
         wait_for("the months to close", lambda: all(cluster.admin("GET", x)["status"] == "closed" for x in paths))
         for path in paths:
-            invoice = cluster.admin("GET", path)
-            amounts[path] = [invoice["totalMicroDollars"], *sorted(line["microDollars"] for line in invoice["lines"])]
+            amounts[path] = amounts_of(cluster.admin("GET", path))
     return amounts
 
 
