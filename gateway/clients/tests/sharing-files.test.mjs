@@ -166,6 +166,19 @@ describe('with a browser', { skip: !process.env.RARE && 'needs RARE=1' }, () => 
     });
   });
 
+  test('a login in sessionStorage with a plain name is saved after a sign-out and a sign-in', async (t) => {
+    const origin = (await startPages(t, { '/': () => '' })).at('shop');
+    const sessionStorage = [{ name: 'user', value: 'of-ada' }];
+    const { use, has } = await stored({ cookies: [], origins: [{ origin, localStorage: [], sessionStorage }] });
+    await use(async (context) => {
+      const page = await tabAt(context, origin);
+      await page.evaluate('sessionStorage.clear()');
+      await page.reload();
+      await page.evaluate("sessionStorage.setItem('user', 'of-bob')");
+    });
+    assert.ok(await has('of-bob'));
+  });
+
   async function loggedIn(t, mode = 'localStorage') {
     const site = await startRotatingSite(mode);
     t.after(site.stop);

@@ -55,6 +55,7 @@ MIRROR = """({ everywhere, keepsAll }) => {
   const push = () => {
     if (get(local, MARK) && get(local, MARK) !== get(tab, MARK)) return pull(true);
     const present = entries();
+    const takesAny = keepsAll || [...present].some(isLogin);
     const sizeOf = (name) => name.length + (present.get(name)?.length ?? 0);
     let size = 0;
     for (const name of [...new Set([...seen.keys(), ...present.keys()])].sort((a, b) => sizeOf(a) - sizeOf(b))) {
@@ -62,7 +63,8 @@ MIRROR = """({ everywhere, keepsAll }) => {
       size += sizeOf(name);
       if (value === earlier) continue;
       for (const store of [local, tab]) if (!(MARK in store)) put(store, MARK, '');
-      const json = value === null && !isToken(name, earlier) ? null : JSON.stringify(value);
+      // A mirrored null tells other tabs of a token's removal, and keeps a name of the login for the next sign-in.
+      const json = value === null && takesAny && !isToken(name, earlier) ? null : JSON.stringify(value);
       if ((value && size > MAX_CHARACTERS) || !put(local, PREFIX + name, json)) put(local, PREFIX + name, 'false');
     }
     seen = present;
