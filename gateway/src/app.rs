@@ -6,6 +6,7 @@
 use std::net::IpAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use http::{HeaderMap, HeaderValue};
 use interface::{BrowserStore, RegionOutages, Sessions, UseKind};
@@ -87,6 +88,8 @@ pub(crate) struct App {
     pub(crate) connections: Arc<ConnectionLimit>,
     /// The value of `Alt-Svc` (RFC 7838), which tells clients on TCP that HTTP/3 is available.
     pub(crate) alt_svc: OnceLock<HeaderValue>,
+    /// The value of `Keep-Alive`, which lets a client close an idle connection before the gateway does.
+    pub(crate) keep_alive: HeaderValue,
     pub(crate) discovery: Discovery,
     pub(crate) address_check: OnceLock<Arc<dyn AddressCheck>>,
     pub(crate) identity_provider: OnceLock<Arc<dyn IdentityProvider>>,
@@ -96,6 +99,11 @@ pub(crate) struct App {
     pub(crate) workers: Workers,
     /// The places of requests that sign in.
     pub(crate) public_places: Arc<Semaphore>,
+}
+
+fn keep_alive(idle_timeout: Duration) -> HeaderValue {
+    let seconds = (idle_timeout / 3 * 2).as_secs();
+    HeaderValue::from_str(&format!("timeout={seconds}")).expect("it is ASCII")
 }
 
 impl App {
@@ -138,6 +146,7 @@ impl App {
             tasks,
             connections: ConnectionLimit::new(&limits),
             alt_svc: OnceLock::new(),
+            keep_alive: keep_alive(limits.idle_timeout),
             discovery: Discovery::default(),
             address_check: OnceLock::new(),
             identity_provider: OnceLock::new(),

@@ -105,6 +105,8 @@ pub struct Admission {
     watches: Arc<Pool>,
     /// Requests that wait for a lock: a quarter of all requests. That is half of what one tenant may have waiting.
     lock_waits: Arc<Pool>,
+    /// Renewals that wait for the recall of a kept turn: an eighth of all requests.
+    recall_waits: Arc<Pool>,
 }
 
 /// The turn of a large conversion. Dropping it starts the next one.
@@ -138,6 +140,7 @@ impl Admission {
             pieces: Pool::new(limits.body_bytes / PIECE),
             watches: Pool::new(limits.watches),
             lock_waits: Pool::new(requests / 4),
+            recall_waits: Pool::new(requests / 8),
         }
     }
 
@@ -195,6 +198,11 @@ impl Admission {
     /// Reserves a place for a request that waits for a lock, if there is one.
     pub(crate) fn acquire_lock_wait(&self, tenant: TenantId) -> Option<PoolPermit> {
         self.lock_waits.take(tenant, 1).ok()
+    }
+
+    /// Reserves a place for a renewal that waits for the recall of a kept turn, if there is one.
+    pub(crate) fn acquire_recall_wait(&self, tenant: TenantId) -> Option<PoolPermit> {
+        self.recall_waits.take(tenant, 1).ok()
     }
 
     /// The admission of one tenant.

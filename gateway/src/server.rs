@@ -42,6 +42,7 @@ use crate::{cors, discovery, path, request_span};
 
 /// `X-Request-Id`.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const READYZ: &str = "/readyz";
 /// Longest request id that is accepted from a client, in bytes.
 const MAX_REQUEST_ID: usize = 128;
@@ -117,6 +118,10 @@ impl Server {
         // The client's next request then takes a new connection, which a load balancer gives to another node.
         if version <= Version::HTTP_11 && app.drain_announced.load(Ordering::Relaxed) {
             (headers.entry(header::CONNECTION)).or_insert(HeaderValue::from_static("close"));
+        }
+        // Without this, Node.js closes a connection after 4 s, and an agent's next call waits for a handshake.
+        if version == Version::HTTP_11 && !headers.contains_key(header::CONNECTION) {
+            headers.insert(KEEP_ALIVE, app.keep_alive.clone());
         }
         headers
             .entry(header::CACHE_CONTROL)

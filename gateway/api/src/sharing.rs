@@ -27,6 +27,9 @@ pub struct LockInput {
 pub struct RenewalInput {
     /// How long the lock lasts from now on: 1 to 600. The default is 60.
     pub ttl_seconds: Option<f64>,
+    /// For a kept turn: how long the response waits for another client to ask for the lock, 0 to 5. The default is 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wait_seconds: Option<f64>,
 }
 
 /// A live lock.
@@ -47,6 +50,9 @@ pub struct HeldLock {
     /// Its holder and its end.
     #[serde(flatten)]
     pub lock: Lock,
+    /// Only if true: it is a turn that the client may keep for later requests, because no other client waits.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub kept: bool,
     /// Only in a grant: the failure that a holder has reported in the last two minutes.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -282,6 +288,9 @@ pub struct RefreshInput {
 pub struct AnswerInput {
     /// The site, or any of its hosts or URLs.
     pub site: String,
+    /// Begins the refresh first, as `POST /refresh` does with this generation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub generation: Option<u64>,
     /// What the site answered.
     pub answer: RefreshAnswer,
 }

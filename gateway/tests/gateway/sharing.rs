@@ -241,3 +241,22 @@ async fn nothing_of_turns_reaches_the_store_before_their_format() {
         assert_eq!(reached, [format == Format::TURNS; 5]);
     }
 }
+
+#[tokio::test]
+async fn nothing_of_kept_turns_reaches_the_store_before_their_format() {
+    for format in [Format::TURNS, Format::KEPT_TURNS] {
+        let setup = Setup::with_format(format).await;
+        let url = format!("http://{}{}/lock", setup.http(), new_session(&setup).await);
+        let options_of = async |method: &str, body: Value, header: (&'static str, &str)| {
+            let mut request = build_request(url.clone(), method.parse().unwrap(), KEY, &body);
+            let (name, value) = header;
+            request.headers_mut().insert(name, value.parse().unwrap());
+            send(setup.http(), Protocol::Http1, request).await;
+            setup.fake.writes().pop().unwrap().options.0
+        };
+        let grant = options_of("POST", json!({}), ("prefer", "turn, keep")).await;
+        let renewal = options_of("PUT", json!({"waitSeconds": 3}), ("psp-lock", TOKEN)).await;
+        let reached = [grant.keeps_turn, !renewal.turn_wait.is_zero()];
+        assert_eq!(reached, [format == Format::KEPT_TURNS; 2]);
+    }
+}

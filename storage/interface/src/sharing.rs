@@ -102,6 +102,8 @@ pub struct SharingReport {
 /// A live lock.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct LockStatus {
+    /// Whether it is a kept turn. For its holder, that ends as soon as another client waits. Since format 17.
+    pub is_kept: Added<bool>,
     /// Only in the answer to [`ShareOp::Acquire`] and [`ShareOp::Renew`].
     pub token: Option<LockToken>,
     /// The name of the holder.

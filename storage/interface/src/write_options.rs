@@ -36,7 +36,11 @@ pub struct WriteOptions {
     pub no_delete: bool,
     /// For [`ShareOp::Acquire`](crate::ShareOp::Acquire): whether the lock is a turn. Needs format 16.
     pub is_turn: bool,
+    /// For [`ShareOp::Acquire`](crate::ShareOp::Acquire) of a turn: whether the caller wants to keep it. Needs format 17.
+    pub keeps_turn: bool,
     /// For a write without a token: how long it waits for turns. The request's `not_after` must be later. Needs format 16.
+    ///
+    /// From format 17, a request for the lock waits so long for a kept turn, and the renewal of one for its recall.
     pub turn_wait: Duration,
     /// For [`ShareOp::Release`](crate::ShareOp::Release): what the next holders learn. Needs format 16.
     pub failure: Option<Box<LockFailure>>,
@@ -44,7 +48,7 @@ pub struct WriteOptions {
 
 tagged_fields!(WriteOptions {} optional {
     1: wants_report, 2: replaces_login, 3: predecessor, 4: skip_unchanged, 5: lock, 6: by_site, 7: ignores_lock,
-    8: by, 9: no_delete, 10: is_turn, 11: turn_wait, 12: failure
+    8: by, 9: no_delete, 10: is_turn, 11: turn_wait, 12: failure, 13: keeps_turn
 });
 
 /// What the leader has noticed in a write.

@@ -14,6 +14,7 @@
 //! | 14 | pspd 0.9.0 | ledgers in backups, events for the usage sink, outages, keys as seats, late session limits |
 //! | 15 | pspd 0.10.0 | regions' numbers of replicas, outages in invoices, former sessions of names, writes of equal content, tags of creating keys, locks and site tables, lists of versions, ranks for trimming, entropy tables, splits of shards |
 //! | 16 | pspd 0.11.0 | webhook endpoints that are disabled or ask for a pause, more voters across regions, history and locks in failovers, recorded losses, copies in plans, further record groups, batches of call reports, probation of regions, their last contact with the meta group, turns, rotating and steady cookies, checks and evidence of hosts, webhooks for Slack and e-mail, accounts, pending codes, the role `billing`, hosted browsers |
+//! | 17 | pspd 0.12.0, not released | kept turns |
 //!
 //! The constants of [`Format`] describe the changes since format 8.
 //!
@@ -34,7 +35,7 @@ use crate::state::{self, Key, StateError, StateRead, StateWrite};
 const BEFORE_ENTRIES: u16 = 5;
 
 /// The number of the draft of [`Format::NEWEST`]. A release sets it to `None`.
-pub const DRAFT: Option<u16> = None;
+pub const DRAFT: Option<u16> = Some(1);
 
 /// The draft that release 0.10.0 names for its format, in folders, backups and greetings.
 const DRAFT_OF_FORMAT_15: u16 = 13;
@@ -47,7 +48,7 @@ impl Format {
     /// The oldest format that this program reads and writes.
     pub const OLDEST: Self = Self(6);
     /// The newest format that this program reads and writes.
-    pub const NEWEST: Self = Self(16);
+    pub const NEWEST: Self = Self(17);
     /// The first format that counts the bytes of older versions and deleted sessions ([`Key::RetainedBytes`]), and in
     /// which plans may limit stored bytes.
     pub const RETAINED_BYTES: Self = Self(8);
@@ -149,6 +150,8 @@ impl Format {
     pub const ACCOUNTS: Self = Self(16);
     /// Ledgers have leases of browsers, their minutes, and schedules of checks. Plans have terms for browsers.
     pub const BROWSERS: Self = Self(16);
+    /// A turn can be kept until another client asks for the lock.
+    pub const KEPT_TURNS: Self = Self(17);
 
     /// The draft that this program names with this format; `None` if the format is released.
     ///
@@ -211,6 +214,6 @@ mod tests {
     fn entries_of_the_first_released_program_name_format_six() {
         assert_eq!(Format::of_apply_version(1), Format(6));
         assert_eq!(Format(6).apply_version(), 1);
-        assert_eq!(Format::NEWEST.apply_version(), 11);
+        assert_eq!(Format::NEWEST.apply_version(), 12);
     }
 }

@@ -18,6 +18,8 @@ pub const MAX_LOCK_TTL: Duration = Duration::from_mins(10);
 pub const MAX_LOCK_WAIT: Duration = Duration::from_secs(55);
 /// Longest time that a write without a token waits for turns.
 pub const MAX_TURN_WAIT: Duration = Duration::from_secs(30);
+/// Longest time for which a kept turn is taken or renewed. A holder that has died stops other clients for so long.
+pub const MAX_KEPT_TTL: Duration = Duration::from_secs(10);
 /// Longest text of a failure that a release reports, in bytes.
 pub const MAX_FAILURE_BYTES: usize = 512;
 /// Most requests that wait for the lock of one session.
@@ -87,7 +89,8 @@ pub enum SharingRefusal {
     Locked {
         /// The name that the holder gave.
         holder: String,
-        /// Whether the lock is a turn. Since format 16.
+        /// Whether the lock is a turn for which the request may wait. A request for the lock waits only for a kept
+        /// one. Since format 16.
         is_turn: Added<bool>,
         /// When the lock ends unless it is renewed.
         until: UnixMillis,

@@ -2266,6 +2266,7 @@ export interface components {
         };
         AnswerInput: {
             answer: components["schemas"]["RefreshAnswer"];
+            generation?: number | null;
             site: string;
         };
         AuditLog: {
@@ -2814,6 +2815,7 @@ export interface components {
             expires: string;
             failure?: components["schemas"]["LockFailure"];
             holder: string;
+            kept?: boolean;
             sites?: components["schemas"]["Sites"];
             state?: components["schemas"]["StorageState"];
             token: string;
@@ -3407,6 +3409,7 @@ export interface components {
         };
         RenewalInput: {
             ttlSeconds?: number | null;
+            waitSeconds?: number | null;
         };
         ReplicaStatus: {
             lag?: number | null;

@@ -110,6 +110,7 @@ parameters! {
     /// With `rotation`, the call uses the tenant's allowance for coordination instead of its limits.
     PREFER_ROTATION: header "Prefer" as PreferRotation, TEXT;
     /// With `turn`, the lock is for one browser request: writes without a token wait for it, and the grant has `sites`.
+    /// With `turn, keep`, the client offers to keep it until another one asks.
     PREFER_TURN: header "Prefer" as PreferTurn, TEXT;
     /// For 24 hours, a repetition with this key changes nothing and gets the first outcome. A different request with
     /// the same key gets 422.

@@ -17,7 +17,7 @@ use model::sharing::{
 use tokio::time::sleep;
 
 use super::turns::Turn;
-use super::{LockOptions, ask_store, carry_out, carry_out_with, input, report_of};
+use super::{LockOptions, ask_store, carry_out, carry_out_with, input, kept_turns, report_of};
 use crate::auth::Permission;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
@@ -42,6 +42,7 @@ pub(in crate::routes) async fn acquire(mut call: Call) -> Result<Response, ApiEr
     let (app, turn) = (&call.app, Turn::of(&call)?);
     let options = LockOptions {
         is_turn: turn.is_some(),
+        keeps_turn: turn.is_some() && kept_turns::may_keep(&call)?,
         ..LockOptions::default()
     };
     let place = if wait.is_zero() {
@@ -49,15 +50,33 @@ pub(in crate::routes) async fn acquire(mut call: Call) -> Result<Response, ApiEr
     } else {
         app.admission.acquire_lock_wait(call.caller.tenant)
     };
-    let reply = if place.is_some() {
-        // The answer must come before the connection counts as idle.
-        let wait = wait.min(app.limits.idle_timeout / 3 * 2);
-        wait_for_lock(&call, ShareOp::Acquire { ttl, wait, holder }, options).await?
+    let op = |wait: Duration| {
+        let holder = holder.clone();
+        ShareOp::Acquire { ttl, wait, holder }
+    };
+    // The answer must come before the connection counts as idle.
+    let longest = app.limits.idle_timeout / 3 * 2;
+    let wait = place.as_ref().map_or(Duration::ZERO, |_| wait.min(longest));
+    let result = if wait.is_zero() {
+        carry_out_with(&call, op(wait), options.clone()).await
     } else {
-        let wait = Duration::ZERO;
-        carry_out_with(&call, ShareOp::Acquire { ttl, wait, holder }, options).await?
+        wait_for_lock(&call, op(wait), options.clone()).await
     };
     drop(place);
+    // A client that waits for a turn asks again by itself, and must be free to give up.
+    let asks_again = turn.is_some() && !wait.is_zero();
+    let reply = match result {
+        Err(refusal) if refusal.is_turn() && !asks_again && super::has_kept_turns(app) => {
+            let place = app.admission.acquire_lock_wait(call.caller.tenant);
+            let _place = place.ok_or(refusal)?;
+            let options = LockOptions {
+                turn_wait: kept_turns::RECALL_TIME.min(longest).saturating_sub(wait),
+                ..options
+            };
+            wait_for_lock(&call, op(Duration::ZERO), options).await?
+        }
+        result => result?,
+    };
     held(&call, reply, turn).await
 }
 
@@ -116,7 +135,13 @@ pub(in crate::routes) async fn renew(mut call: Call) -> Result<Response, ApiErro
     input::require_token(&call)?;
     let body: RenewalInput = input::body(&mut call).await?;
     let ttl = ttl(body.ttl_seconds)?;
-    let reply = carry_out(&call, ShareOp::Renew { ttl }).await?;
+    let wait = body.wait_seconds.unwrap_or(0.0);
+    let wait = duration(wait, "waitSeconds", &kept_turns::WAIT_RANGE)?;
+    let reply = if wait.is_zero() || !super::has_kept_turns(&call.app) {
+        carry_out(&call, ShareOp::Renew { ttl }).await?
+    } else {
+        Box::pin(kept_turns::renew(&call, ttl, wait)).await?
+    };
     held(&call, reply, None).await
 }
 
@@ -196,6 +221,7 @@ async fn held(
     let lock = report.lock.clone().ok_or(Code::Internal)?;
     let body = HeldLock {
         token: lock.token.ok_or(Code::Internal)?.to_string(),
+        kept: *lock.is_kept,
         lock: shown(lock),
         failure: report.failure.take().map(|failure| sharing::LockFailure {
             message: failure.message,

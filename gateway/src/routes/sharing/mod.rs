@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `locks` | takes, renews, releases and breaks a lock |
 //! | `turns` | what the grant of a turn has beside the lock |
+//! | `kept_turns` | turns that a client keeps until another one asks for the lock |
 //! | `sites` | sites, reports and refreshes |
 //! | `hosts` | checks, and the evidence of reports |
 //! | `saves` | the parameters of a save by site |
@@ -14,6 +15,7 @@
 
 mod hosts;
 pub(super) mod input;
+mod kept_turns;
 pub(super) mod locks;
 pub(super) mod saves;
 pub(super) mod sites;
@@ -71,14 +73,21 @@ pub(super) fn has_turns(app: &App) -> bool {
     app.tenancy.format() >= Format::TURNS
 }
 
+/// Whether all leaders know kept turns.
+fn has_kept_turns(app: &App) -> bool {
+    app.tenancy.format() >= Format::KEPT_TURNS
+}
+
 /// The request for an operation, and how long to wait for the store's result.
 pub(super) fn request(
     app: &App,
     caller: &Identity,
     session: SessionId,
     op: ShareOp,
+    turn_wait: Duration,
 ) -> (WriteRequest, Duration) {
-    let time = app.limits.request_timeout.saturating_add(op.wait());
+    let wait = op.wait().max(turn_wait);
+    let time = app.limits.request_timeout.saturating_add(wait);
     let time = time.min(MAX_REQUEST_TIME);
     let key = SessionKey::new(caller.tenant, session);
     let (not_after, op) = (app.clock.now().plus(time), WriteOp::Share(Box::new(op)));
@@ -88,6 +97,7 @@ pub(super) fn request(
         options: Added(WriteOptions {
             wants_report: true,
             by: Some(caller.actor()),
+            turn_wait,
             ..WriteOptions::default()
         }),
         ..WriteRequest::new(key, new_request_id(), not_after, op)
@@ -101,12 +111,16 @@ async fn carry_out(call: &Call, op: ShareOp) -> Result<WriteReply, ApiError> {
 }
 
 /// What an operation on a lock has beside its [`ShareOp`].
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct LockOptions {
     /// Replaces the request's own token.
     token: Option<LockToken>,
     /// See [`WriteOptions::is_turn`].
     is_turn: bool,
+    /// See [`WriteOptions::keeps_turn`].
+    keeps_turn: bool,
+    /// See [`WriteOptions::turn_wait`].
+    turn_wait: Duration,
     /// See [`WriteOptions::failure`].
     failure: Option<Box<LockFailure>>,
 }
@@ -150,10 +164,11 @@ async fn ask_store(
         Address::Name(name) => birth::new_placeholder_id(call, name),
     };
     let may_create = matches!(op, ShareOp::Acquire { .. });
-    let (mut request, time) = request(&call.app, &call.caller, session, op);
+    let (mut request, time) = request(&call.app, &call.caller, session, op, options.turn_wait);
     if !call.parts.method.is_safe() {
         request.options.0.lock = options.token.or(input::lock_token(call)?);
         request.options.0.is_turn = options.is_turn;
+        request.options.0.keeps_turn = options.keeps_turn;
         request.options.0.failure = options.failure;
         // The key only gives the ticket. A waiter asks again with the same key and a shorter wait in its body.
         request.idempotency = call.idempotency(&ReceivedBody::default()).await?;

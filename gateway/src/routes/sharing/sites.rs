@@ -111,7 +111,11 @@ pub(in crate::routes) async fn begin_refresh(mut call: Call) -> Result<Response,
 
 pub(in crate::routes) async fn store_answer(mut call: Call) -> Result<Response, ApiError> {
     input::require_token(&call)?;
-    let AnswerInput { site, answer } = input::body(&mut call).await?;
+    let AnswerInput {
+        site,
+        generation,
+        answer,
+    } = input::body(&mut call).await?;
     let body = STANDARD.decode(&answer.body).map_err(|_invalid| {
         let text = "`answer.body` must be Base64, with padding and without line breaks";
         ApiError::new(Code::InvalidRequest, text)
@@ -123,7 +127,15 @@ pub(in crate::routes) async fn store_answer(mut call: Call) -> Result<Response, 
         headers: headers.map(|header| (header.name, header.value)).collect(),
         body: Blob(body.into()),
     });
-    apply(&call, site_in_body(&site)?, change).await
+    let site = site_in_body(&site)?;
+    if let Some(generation) = generation {
+        let begin = ShareOp::Change {
+            site: site.clone(),
+            change: SiteChange::BeginRefresh { generation },
+        };
+        carry_out(&call, begin).await?;
+    }
+    apply(&call, site, change).await
 }
 
 pub(in crate::routes) async fn cancel_refresh(call: Call) -> Result<Response, ApiError> {
@@ -174,12 +186,14 @@ pub(super) fn shown(reply: WriteReply, site: Option<String>) -> Result<Sites, Ap
     let (id, version) = (reply.session.to_string(), reply.version.to_string());
     let report = report_of(reply)?;
     let answers: Vec<_> = report.answers.into_iter().map(shown_answer).collect();
+    // A kept turn yields to any request, so the login counts as free. Pools choose by that.
+    let lock = report.lock.filter(|lock| !*lock.is_kept);
     Ok(Sites {
         id,
         version,
         site,
         encrypted: report.is_encrypted,
-        lock: report.lock.map(locks::shown),
+        lock: lock.map(locks::shown),
         sites: report.sites.into_iter().map(shown_site).collect(),
         ignored: report.is_ignored,
         answers: (!answers.is_empty()).then_some(answers),

@@ -85,7 +85,7 @@ async fn ask(
     session: SessionId,
     op: ShareOp,
 ) -> Option<Vec<(String, Health)>> {
-    let (request, time) = sharing::request(app, caller, session, op);
+    let (request, time) = sharing::request(app, caller, session, op, Duration::ZERO);
     let result = timeout(time, app.sessions.write(request, &NoPermit)).await;
     let sites = result.ok()?.ok()?.report.sharing?.sites.into_iter();
     Some(sites.map(|status| (status.site, status.health)).collect())

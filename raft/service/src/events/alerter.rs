@@ -183,7 +183,9 @@ impl Alerter {
         };
         let stored = open_sites(&key, session, live.sharing())?.unwrap_or_default();
         let mut table = stored.clone();
-        let lock_end = live.sharing().live_lock(now).map(|lock| lock.until);
+        // A lock's holder may be logging in, but not that of a kept turn.
+        let lock = live.sharing().live_lock(now).filter(|lock| !lock.is_kept);
+        let lock_end = lock.map(|lock| lock.until);
         let muted = [Health::NeedsLogin, Health::EndsSoon]
             .into_iter()
             .find(|health| !wanted.contains(kind_of(*health).into()));

@@ -130,7 +130,16 @@ impl Waiters {
             holder,
             until,
         });
+        // This recalls a kept turn.
+        queue.changed.notify_waiters();
         Ok(())
+    }
+
+    /// Whether any request but the one with this ticket waits for the lock.
+    pub(crate) fn has_other(&self, key: SessionKey, ticket: Ticket) -> bool {
+        let has_other =
+            |queue: &mut Queue| queue.places().iter().any(|place| place.ticket != ticket);
+        self.with(key, has_other).unwrap_or(false)
     }
 
     /// The name of the first waiter, unless that has this ticket.

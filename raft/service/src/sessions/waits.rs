@@ -1,5 +1,5 @@
-//! On the node of a client: carries out a request that may wait, for a lock, for the end of turns, or for a change of
-//! health.
+//! On the node of a client: carries out a request that may wait, for a lock, for the end of turns, for the recall of
+//! a kept turn, or for a change of health.
 //!
 //! The request alternates between a write, which never waits for other clients, and a wait on the leader, which changes
 //! nothing. So the leader gives no lock to a caller that has left, and no wait counts as the time of a write. The leader
@@ -16,13 +16,17 @@ use crate::error::{NotReadyReason, TryError};
 use crate::routing::retry::retry_pause;
 use crate::routing::router::Target;
 use crate::routing::wire::name_check::NameCheck;
-use crate::routing::wire::sharing::{Awaited, has_met_turn, share_op, ticket_of, writer_ticket};
+use crate::routing::wire::sharing::{
+    Awaited, has_met_turn, share_op, ticket_of, wait_of, writer_ticket,
+};
 use crate::routing::wire::{Reply, Request};
 use crate::sessions::waiters::PLACE_TTL;
 use crate::sessions::writes::Writes;
 
-/// The longest call that waits for a change of health.
-const HEALTH_CALL_TIME: Duration = Duration::from_secs(5);
+/// The longest call of a wait that has no place in a queue.
+const LONG_CALL_TIME: Duration = Duration::from_secs(5);
+/// How soon a request that has recalled a kept turn notices that another one has got the lock.
+const RECALL_CHECK: Duration = Duration::from_millis(250);
 /// The time that a request keeps for the write after its wait.
 const LAST_WRITE_TIME: Duration = Duration::from_secs(1);
 
@@ -44,38 +48,48 @@ impl Writes {
         permit: &dyn RunPermit,
     ) -> Result<WriteReply, Failure> {
         let write = || Box::pin(self.write(request.clone(), name, permit));
-        let (awaited, wait) = match share_op(&request) {
-            Some(op @ ShareOp::Acquire { wait, .. }) => {
-                (Awaited::Turn(ticket_of(&request, op)), *wait)
-            }
-            Some(ShareOp::AwaitHealth { known, wait }) => {
+        let awaited = match (share_op(&request), request.options.lock) {
+            (Some(op @ ShareOp::Acquire { .. }), _) => Awaited::Turn(ticket_of(&request, op)),
+            (Some(ShareOp::AwaitHealth { known, .. }), _) => {
                 let mut known = known.clone();
                 known.sort_by(|one, other| one.0.cmp(&other.0));
-                (Awaited::OtherHealth(known), *wait)
+                Awaited::OtherHealth(known)
             }
+            (Some(ShareOp::Renew { .. }), Some(token)) => Awaited::Recall(token),
             _ => match writer_ticket(&request) {
-                Some(ticket) => (Awaited::Turn(ticket), request.options.turn_wait),
+                Some(ticket) => Awaited::Turn(ticket),
                 None => return write().await,
             },
         };
+        let wait = wait_of(&request).unwrap_or_default();
         let time = request.not_after.since(self.node.clock.now());
         let end = Instant::now()
             + wait
                 .min(MAX_LOCK_WAIT)
                 .min(time.saturating_sub(LAST_WRITE_TIME));
         let key = SessionKey::new(request.tenant, request.session);
+        let waits_for_turns = !request.options.turn_wait.is_zero();
+        let is_recalling = waits_for_turns && share_op(&request).is_some();
         let (mut result, mut has_occurred) = (write().await, false);
         loop {
             let must_wait = match awaited {
-                Awaited::Turn(_) if share_op(&request).is_none() => has_met_turn(&result),
+                Awaited::Turn(_) if waits_for_turns => has_met_turn(&result),
                 Awaited::Turn(_) => is_locked(&result),
                 Awaited::OtherHealth(_) => result.is_ok() && !has_occurred,
+                Awaited::Recall(_) => {
+                    return Ok(self.await_recall(result?, key, &awaited, end, permit).await);
+                }
             };
             if !must_wait || Instant::now() >= end {
                 return result;
             }
+            let until = if is_recalling {
+                end.min(Instant::now() + RECALL_CHECK)
+            } else {
+                end
+            };
             let released = Released::new(permit);
-            has_occurred = self.wait(key, &awaited, end).await;
+            has_occurred = self.wait(key, &awaited, until).await;
             drop(released);
             match write().await {
                 // The wait is over, and the caller has not got the lock.
@@ -86,11 +100,31 @@ impl Writes {
         }
     }
 
+    /// Holds back the reply to the renewal of a kept turn, until the turn is recalled or `end`.
+    async fn await_recall(
+        &self,
+        mut reply: WriteReply,
+        key: SessionKey,
+        recall: &Awaited,
+        end: Instant,
+        permit: &dyn RunPermit,
+    ) -> WriteReply {
+        let report = reply.report.sharing.as_mut();
+        let lock = report.and_then(|report| report.lock.as_mut());
+        if let Some(lock) = lock.filter(|lock| *lock.is_kept) {
+            let _released = Released::new(permit);
+            let is_recalled = self.wait(key, recall, end).await;
+            // Otherwise, a wait ends early if the leader is lost. The holder might then be unable to save a rotation.
+            *lock.is_kept = !is_recalled && Instant::now() >= end;
+        }
+        reply
+    }
+
     /// Returns whether the event has occurred before `end`. After an error, the next write finds the session's leader.
     async fn wait(&self, key: SessionKey, awaited: &Awaited, end: Instant) -> bool {
         let call_time = match awaited {
             Awaited::Turn(_) => PLACE_TTL,
-            Awaited::OtherHealth(_) => HEALTH_CALL_TIME,
+            Awaited::OtherHealth(_) | Awaited::Recall(_) => LONG_CALL_TIME,
         };
         while Instant::now() < end {
             let pause = match self

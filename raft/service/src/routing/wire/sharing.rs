@@ -6,7 +6,7 @@ use bincode::{Decode, Encode};
 use document::sharing::Health;
 use interface::{Failure, Refused, ShareOp, WriteOp, WriteRequest};
 use model::codec;
-use model::sharing::{SharingRefusal, Ticket};
+use model::sharing::{LockToken, SharingRefusal, Ticket};
 
 /// What a request waits for on its session's leader. The wait changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -15,6 +15,8 @@ pub(crate) enum Awaited {
     Turn(Ticket),
     /// The health of the sites differs from this.
     OtherHealth(Vec<(String, Health)>),
+    /// Another request waits for the lock with this token, or that lock has ended. Since format 17.
+    Recall(LockToken),
 }
 
 /// The request for the lock or the sites, if the write is one.
@@ -28,13 +30,14 @@ pub(crate) fn share_op(request: &WriteRequest) -> Option<&ShareOp> {
 /// How long a request may wait for other clients. `None` for a write that is tried once.
 pub(crate) fn wait_of(request: &WriteRequest) -> Option<Duration> {
     let turn_wait = Some(request.options.turn_wait).filter(|wait| !wait.is_zero());
-    share_op(request).map(ShareOp::wait).or(turn_wait)
+    turn_wait.or_else(|| share_op(request).map(ShareOp::wait))
 }
 
 /// The ticket of a write that waits for turns. It has a place in the lock's queue, but never takes the lock: as the
 /// holder, it would win merges that it must lose.
 pub(crate) fn writer_ticket(request: &WriteRequest) -> Option<Ticket> {
-    (!request.options.turn_wait.is_zero()).then_some(Ticket(request.request.0))
+    let waits = !request.options.turn_wait.is_zero() && share_op(request).is_none();
+    waits.then_some(Ticket(request.request.0))
 }
 
 /// Whether a turn has refused a request.

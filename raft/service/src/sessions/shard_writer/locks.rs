@@ -14,7 +14,8 @@ use model::shard::{
     Command, Live, Lock, LockUpdate, Outcome, Record, Rejection, ShardHead, Share, SharingState,
 };
 use model::sharing::{
-    DEFAULT_LOCK_TTL, LockToken, MAX_HOLDER_BYTES, MAX_LOCK_TTL, SharingRefusal, Ticket,
+    DEFAULT_LOCK_TTL, LockToken, MAX_HOLDER_BYTES, MAX_KEPT_TTL, MAX_LOCK_TTL, SharingRefusal,
+    Ticket,
 };
 use model::tagged::Added;
 use model::time::UnixMillis;
@@ -244,7 +245,7 @@ impl ShardWriter {
             }
             Some(lock) => {
                 let present = self.holder_of(round.view, key, lock)?;
-                locked(round.job, round.view, present, lock.until, lock.is_turn)?
+                locked(round.job, round.view, present, lock.until, lock.is_kept)?
             }
             None => {
                 let Some(next) = self.waiters.other_first(key, round.ticket) else {
@@ -260,7 +261,12 @@ impl ShardWriter {
                 )?
             }
         };
-        if round.op.wait().is_zero() {
+        let is_kept = round
+            .state
+            .live_lock(round.now)
+            .is_some_and(|lock| lock.is_kept);
+        let recalls = is_kept && !options.turn_wait.is_zero();
+        if round.op.wait().is_zero() && !recalls {
             return Ok(refuse(refusal));
         }
         self.enqueue(key, round.ticket, holder, refusal)
@@ -350,21 +356,31 @@ impl ShardWriter {
             _ => until,
         };
         let survives = self.replication.keeps_locks(key.tenant)?;
+        let ticket = renewed.map_or(round.ticket, |lock| lock.ticket);
+        let is_awaited = self.waiters.has_other(key, ticket);
+        // A recalled turn stays a kept one, so that further requests wait for its end, too.
+        let may_keep = match renewed {
+            Some(lock) => lock.is_kept,
+            None => job.request.options.keeps_turn && round.live.is_some() && !is_awaited,
+        };
+        let is_kept = may_keep && ttl <= MAX_KEPT_TTL;
         let share = Share {
             ticket: None,
             held: renewed.map(|lock| lock.token),
             lock: LockUpdate::Set(Lock {
                 token,
-                ticket: renewed.map_or(round.ticket, |lock| lock.ticket),
+                ticket,
                 until,
                 holder: seal_holder(&sealing_key, key, holder),
                 takeover_ttl: survives.then(|| ttl.min(DEFAULT_LOCK_TTL)),
                 is_turn: renewed.map_or(job.request.options.is_turn, |lock| lock.is_turn),
+                is_kept,
             }),
             ..round.command()
         };
         let mut report = SharingReport {
             lock: Some(LockStatus {
+                is_kept: Added(is_kept && !is_awaited),
                 token: Some(token),
                 holder: holder.to_owned(),
                 until,

@@ -11,6 +11,7 @@ use model::shard::{
     self, Command, Live, Lock, LockUpdate, Outcome, Record, Rejection, Share, SharingState,
 };
 use model::sharing::{SharingRefusal, Ticket};
+use model::tagged::Added;
 use model::time::UnixMillis;
 
 use super::change::from_document_error;
@@ -319,6 +320,7 @@ impl ShardWriter {
         if let Some(lock) = state.live_lock(now) {
             let holder = self.holder_of(view, key, lock)?;
             report.lock = Some(LockStatus {
+                is_kept: Added(lock.is_kept),
                 token: None,
                 holder,
                 until: lock.until,

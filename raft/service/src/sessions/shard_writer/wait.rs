@@ -1,5 +1,5 @@
-//! On a session's leader: waits for a ticket's turn, or for a change of health. A wait holds no write lock, proposes
-//! nothing and reveals nothing: it only tells the caller when to ask again (`sessions/waits.rs`).
+//! On a session's leader: waits for a ticket's turn, the recall of a kept turn, or a change of health. A wait holds no
+//! write lock and proposes nothing. It only tells the caller that its event has occurred (`sessions/waits.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,8 +7,9 @@ use std::time::Duration;
 use document::sharing::Health;
 use interface::Refused;
 use model::id::SessionKey;
-use model::shard::{self, Record};
-use model::sharing::Ticket;
+use model::shard::{self, Lock, Record};
+use model::sharing::{LockToken, Ticket};
+use model::time::UnixMillis;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::ShardWriter;
@@ -31,6 +32,15 @@ enum Outlook {
     NotWithin(Duration),
 }
 
+/// The lock of a session or of its placeholder.
+fn live_lock(view: &View, key: SessionKey, now: UnixMillis) -> Result<Option<Lock>, TryError> {
+    Ok(match Record::load(view, key.tenant, key.session)? {
+        Some(Record::Live(live)) => live.sharing().live_lock(now).cloned(),
+        Some(_) => None,
+        None => shard::placeholder(view, key)?.and_then(|state| state.live_lock(now).cloned()),
+    })
+}
+
 impl ShardWriter {
     /// Returns `true` as soon as the event has occurred or the session has ended, and `false` at the deadline.
     pub(crate) async fn wait_here(
@@ -42,7 +52,7 @@ impl ShardWriter {
     ) -> Result<bool, TryError> {
         let ticket = match awaited {
             Awaited::Turn(ticket) => Some(*ticket),
-            Awaited::OtherHealth(_) => None,
+            Awaited::OtherHealth(_) | Awaited::Recall(_) => None,
         };
         let listener = self.waiters.listen(key, ticket, deadline);
         let leads = || group.is_leader() && self.node.is_attached();
@@ -52,6 +62,7 @@ impl ShardWriter {
             let outlook = match awaited {
                 Awaited::Turn(ticket) => self.turn(group, key, *ticket)?,
                 Awaited::OtherHealth(known) => self.other_health(group, key, known).await?,
+                Awaited::Recall(token) => self.recall(group, key, *token)?,
             };
             let Outlook::NotWithin(time) = outlook else {
                 return Ok(true);
@@ -87,14 +98,25 @@ impl ShardWriter {
             }
             Position::First => {}
         }
-        let (view, now) = (View::of(group)?, group.log_time());
-        let lock = match Record::load(&view, key.tenant, key.session)? {
-            Some(Record::Live(live)) => live.sharing().live_lock(now).cloned(),
-            Some(_) => None,
-            None => shard::placeholder(&view, key)?.and_then(|state| state.live_lock(now).cloned()),
-        };
-        Ok(match lock {
+        let now = group.log_time();
+        Ok(match live_lock(&View::of(group)?, key, now)? {
             Some(lock) if lock.ticket != ticket => Outlook::NotWithin(lock.until.since(now)),
+            _ => Outlook::Occurred,
+        })
+    }
+
+    fn recall(
+        &self,
+        group: &Arc<dyn ShardGroup>,
+        key: SessionKey,
+        token: LockToken,
+    ) -> Result<Outlook, TryError> {
+        let now = group.log_time();
+        let own = live_lock(&View::of(group)?, key, now)?.filter(|lock| lock.token == token);
+        Ok(match own {
+            Some(lock) if !self.waiters.has_other(key, lock.ticket) => {
+                Outlook::NotWithin(lock.until.since(now))
+            }
             _ => Outlook::Occurred,
         })
     }

@@ -2,6 +2,7 @@
 
 mod events;
 mod free_names;
+mod kept_turns;
 mod locks;
 mod restores;
 mod rollbacks;

@@ -50,9 +50,11 @@ pub struct Lock {
     pub takeover_ttl: Option<Duration>,
     /// Whether it is held for one browser request, so that writes without a token wait for it. Since format 16.
     pub is_turn: bool,
+    /// Whether the turn lasts until another client asks, so that every request waits for it. Since format 17.
+    pub is_kept: bool,
 }
 
-tagged_fields!(Lock { 1: token, 2: ticket, 3: until, 4: holder } optional { 5: takeover_ttl, 6: is_turn });
+tagged_fields!(Lock { 1: token, 2: ticket, 3: until, 4: holder } optional { 5: takeover_ttl, 6: is_turn, 7: is_kept });
 
 /// The lock, the site table and the answers of a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

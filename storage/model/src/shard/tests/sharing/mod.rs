@@ -81,6 +81,7 @@ impl Shard {
             holder: blob("h"),
             takeover_ttl: None,
             is_turn: false,
+            is_kept: false,
         };
         Share {
             lock: LockUpdate::Set(lock),

@@ -14,6 +14,7 @@ fn lock(takeover_ttl: Option<Duration>) -> Lock {
         holder: blob("h"),
         takeover_ttl,
         is_turn: false,
+        is_kept: false,
     }
 }
 
@@ -118,4 +119,15 @@ fn a_turn_adds_one_field_to_the_bytes_of_a_lock() {
     };
     let [plain, turn] = [lock(None), turn].map(|lock| hex::encode(codec::encode(&lock)));
     assert_eq!(turn.strip_suffix("060100"), plain.strip_suffix("00"));
+}
+
+#[test]
+fn a_kept_turn_adds_one_more() {
+    let kept = Lock {
+        is_turn: true,
+        is_kept: true,
+        ..lock(None)
+    };
+    let [plain, kept] = [lock(None), kept].map(|lock| hex::encode(codec::encode(&lock)));
+    assert_eq!(kept.strip_suffix("0601070100"), plain.strip_suffix("00"));
 }
