@@ -343,14 +343,16 @@ for (const [kind, stateOf, rotate] of [
 ]) {
   test(`the save of a rotated ${kind} takes no idempotency key, and survives a lost response`, async (t) => {
     const [{ site, use, stored, warnings }, { fetch: send }, keys] = [await loggedIn(stateOf), globalThis, []];
+    // Such a long turn is not kept.
+    const single = { lock: { ttlSeconds: 11 } };
     t.mock.method(globalThis, 'fetch', async (url, init) => {
       const response = await send(url, init);
       const isFirst = /release/.test(init.headers?.Prefer) && keys.push(init.headers['Idempotency-Key']) === 1;
       if (!isFirst) return response;
-      await use(rotate);
+      await use(rotate, single);
       throw new TypeError('fetch failed');
     });
-    await use((page) => rotate(page).then(() => rotate(page)).then(() => rotate(page)));
+    await use((page) => rotate(page).then(() => rotate(page)).then(() => rotate(page)), single);
     assert.deepEqual([site.reuses, site.works(await stored()), warnings], [0, true, []]);
     assert.deepEqual([keys.length > 2, keys.filter(Boolean)], [true, []]);
   });

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { PSP } from '../js/dist/index.js';
 import { cookie, jar, storage } from './sharing/scripted.mjs';
 import { client, cluster, loggedIn, refresh } from './sharing/scripted-logins.mjs';
@@ -38,7 +39,7 @@ test('a cookie that rotates unexpectedly is not lost silently', async (t) => {
   assert.match(warnings.join(), /rotated credential may not be saved/);
 });
 
-test('an account that closes during a refresh keeps the new token, and spends no other', async () => {
+test('an account that closes during a refresh ends the work, and keeps the newest token', async () => {
   const [{ name, site, first, use }, by] = [await loggedIn(null), client(undefined, cluster.keys.payg)];
   await by.save(name, storage({ refresh: first }));
   const { serve } = site;
@@ -50,6 +51,10 @@ test('an account that closes during a refresh keeps the new token, and spends no
     });
     return serve(request);
   };
-  await assert.rejects(use((page) => page.refresh().then(() => page.refresh()), { by }), { code: 'account_closing' });
-  assert.deepEqual([site.rotations, site.works(JSON.stringify(await by.load(name)))], [1, true]);
+  // The agent can save for as long as it keeps its turn, which ends at the next renewal.
+  const work = async (page) => {
+    while ((await page.refresh()).status === 200) await sleep(500);
+  };
+  await assert.rejects(use(work, { by }), { code: 'account_closing' });
+  assert.deepEqual([site.reuses, site.works(JSON.stringify(await by.load(name)))], [0, true]);
 });

@@ -177,7 +177,7 @@ export class Attempts {
       (this.#key && !this.#isLockWait && !['/keys', '/undelete'].includes(this.#request.route ?? ''));
     // If many nodes are silent, the cluster is probably slow, and more attempts would add to its load.
     const delayMs = (RACE_DELAY_MS + bytes / UPLOAD_BYTES_PER_MS) * Math.max(1, this.#running.size - 2);
-    this.#dueAt = mayRace ? performance.now() + delayMs : Infinity;
+    this.#dueAt = mayRace ? performance.now() + delayMs + (this.#request.waitMs ?? 0) : Infinity;
     if (this.#request.waitsForBrowser) {
       attempt.timeoutMs = timeoutMs + BROWSER_WAIT_MS;
       // Only the attempts of `connect` share their result.

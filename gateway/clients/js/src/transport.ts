@@ -3,6 +3,7 @@
 // An idempotency key makes each write safe to repeat.
 
 import { createHash } from 'node:crypto';
+import { once } from 'node:events';
 import { accessFor } from './access.js';
 import { type Attempt, Attempts, type Cluster } from './attempts.js';
 import { LoginCache } from './cache.js';
@@ -45,6 +46,12 @@ export interface Request {
   failsFast?: boolean;
   /** The node is silent while a hosted browser starts or works. */
   waitsForBrowser?: boolean;
+  /** How long the node may be silent by design, because the request waits for an event. */
+  waitMs?: number;
+  /** Called when an attempt has failed or is overdue, and another one begins. */
+  onRetry?: () => void;
+  /** Ends all attempts. `send` then throws the signal's reason. */
+  signal?: AbortSignal;
   /** Only for a load in Playwright's form, in which the cache can read when the cookies expire. */
   usesCache?: boolean;
   /** The entity tag of a kept answer. With it, 304 is a success. */
@@ -138,14 +145,17 @@ export class Transport implements Cluster {
   async #send(request: Request): Promise<Answer> {
     const attempts = new Attempts(this, request);
     const running = new Map<Attempt, { abort: AbortController; end: Promise<[Attempt, Answer | PSPError]> }>();
+    const aborted = request.signal ? [once(request.signal, 'abort').then(() => undefined)] : [];
     try {
-      for (;;) {
+      for (let begun = 0; ;) {
+        request.signal?.throwIfAborted();
         const attempt = attempts.next();
         if (attempt) {
+          if (++begun > 1) request.onRetry?.();
           const abort = new AbortController();
           running.set(attempt, { abort, end: this.#attempt(attempt, abort).then((result) => [attempt, result]) });
         }
-        const ended = await firstWithin(attempts.waitMs, [...running.values()].map(({ end }) => end));
+        const ended = await firstWithin(attempts.waitMs, [...aborted, ...[...running.values()].map(({ end }) => end)]);
         if (!ended) continue;
         running.delete(ended[0]);
         const answer = attempts.judge(...ended);

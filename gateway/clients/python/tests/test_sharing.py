@@ -151,7 +151,10 @@ class TestSynchronousUse:
             shop.control("hold")
             page.evaluate("void api()")
             until(lambda: shop.control("counts")["held"])
-            seconds = datetime.fromisoformat(sites(shop)["lock"]["expires"]).timestamp() - time.time()
+            url = f"{os.environ['PSP_ENDPOINT']}/api/v2/sessions/@{shop.name}/lock"
+            headers = {"Authorization": f"Bearer {os.environ['PSP_API_KEY']}", "Prefer": "turn"}
+            refusal = HTTP.post(url, headers=headers, json={"waitSeconds": 0.1}).json()
+            seconds = datetime.fromisoformat(refusal["expires"]).timestamp() - time.time()
             shop.control("release")
         assert 0 < seconds < 11
 

@@ -25,6 +25,8 @@ export function startAgents(env, settings) {
       ended.then(([code]) => (child.killed ? resolve() : reject(new Error(`${agent}'s process ended with ${code}`))));
       child.send({ agent, endsWork }, () => undefined);
     }),
+    pause: () => process.kill(child.pid, 'SIGSTOP'),
+    resume: () => process.kill(child.pid, 'SIGCONT'),
     // Each Chromium ends when its pipe closes.
     kill: async () => {
       child.kill('SIGKILL');

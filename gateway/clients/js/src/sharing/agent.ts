@@ -23,6 +23,7 @@ import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
 import { Repairs } from './repairs.js';
 import { Reports } from './reports.js';
 import { type Trust, changedSites, saveChanges } from './saves.js';
+import { TurnLock } from './turn-lock.js';
 import { Updates } from './updates.js';
 
 /** Tries without the lock, so that many agents check at once. Later tries hold it, so the login cannot change. */
@@ -76,7 +77,7 @@ export class Agent {
     const updates = new Updates(api, settings);
     const reports = new Reports(api, updates.copy, lock.holder);
     const lessons = new Lessons(api, updates);
-    const turnLock = lock.forTurns();
+    const turnLock = new TurnLock(lock);
     this.#parts = { api, lock, turnLock, driver, settings, updates, reports, lessons, copy: updates.copy };
     this.#logins = new Logins(this.#parts);
     this.#repairs = new Repairs(this.#parts, this.#logins, this.#queue);
@@ -95,7 +96,7 @@ export class Agent {
 
   /** Returns what the work returns. */
   async run<T>(work: () => T | Promise<T>): Promise<T> {
-    const { lock, driver, settings } = this.#parts;
+    const { lock, turnLock, driver, settings } = this.#parts;
     const waitMs = Math.ceil(settings.waitForLogin * 1000);
     const patience = waitMs > 0 ? AbortSignal.timeout(waitMs) : AbortSignal.abort();
     const attempt = async () => (await this.#open()) ?? { result: await this.#work(work) };
@@ -112,13 +113,15 @@ export class Agent {
       // Without the tap, the browser would send the requests that are still held.
       const untap = () => this.#tap?.close();
       if (this.adapter.closed) void this.adapter.closed.then(untap);
-      else await driver.close().finally(untap);
+      await Promise.all([turnLock.close(), this.adapter.closed ? undefined : driver.close().finally(untap)]);
     }
   }
 
   /** Lets the turns and saves of this agent use a lock that its work holds. */
   borrow(lender: Lock): void {
-    for (const lock of [this.#parts.turnLock, this.#parts.lock]) if (!lock.token) lock.borrowFrom(lender);
+    const { lock, turnLock } = this.#parts;
+    turnLock.borrowFrom(lender);
+    if (!lock.token) lock.borrowFrom(lender);
   }
 
   /** Saves in the middle of long work. A site that may have logged out is left to the last save, and returned. */

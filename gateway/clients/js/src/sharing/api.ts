@@ -109,8 +109,10 @@ export interface SiteSave {
   isLogout?: boolean;
   /** It changes only credentials. */
   isRotation?: boolean;
-  /** Releases the lock, so a repetition gets `lock_lost`. It takes no idempotency key: a tenant has too few. */
+  /** Releases the lock. The retry of a rotation then gets `lock_lost`. */
   releases?: boolean;
+  /** It is first sent with `If-Match` instead of an idempotency key. */
+  isConditional?: boolean;
   refresh?: string;
   group?: string[];
 }
@@ -130,7 +132,12 @@ export interface LockRequest {
   holder: string;
   /** Makes it a turn, which plain saves wait for. It is the version that the caller has. */
   since?: string;
+  /** Offers to keep the turn until another client asks. */
+  keeps?: boolean;
 }
+
+/** How the renewal of a kept turn waits. */
+export type Poll = Required<Pick<Request, 'waitMs' | 'onRetry' | 'signal'>>;
 
 /** A granted lock. An older server tells only the token. */
 export interface Granted {
@@ -138,6 +145,10 @@ export interface Granted {
   /** For a turn: the sites, and the state unless the caller has it. */
   sites?: Sites;
   state?: StorageState;
+  /** Whether the turn may be kept for later requests. That ends when another client waits. */
+  isKept?: boolean;
+  /** Set once a kept turn has been used: `sites` and `state` are old, and only this agent has saved since. */
+  isContinued?: boolean;
   /** Why an earlier holder's login has failed, and when at the latest, as a time of `performance`. */
   failure?: { message: string; at: number };
 }
@@ -172,6 +183,8 @@ export class SessionApi {
   repeatsWarnings = false;
   readonly #warned = new Set<string>();
   #hasAnswered = false;
+  /** Whether the server stores a response only after a call that begins the refresh. */
+  #needsMarker = false;
 
   constructor(readonly connection: Connection, readonly name: string) {}
 
@@ -217,7 +230,15 @@ export class SessionApi {
   }
 
   /** Saves some sites of a state. */
-  async save(token: string, state: StorageState, save: SiteSave): Promise<SiteSaved> {
+  save(token: string, state: StorageState, save: SiteSave): Promise<SiteSaved> {
+    return this.#save(token, state, save).catch((error: unknown) => {
+      if (!save.isConditional || !hasCode(error, 'version_mismatch')) throw error;
+      // The session has moved, or a response was lost. The lock must not end before the save is known to be stored.
+      return this.#save(token, state, { ...save, isConditional: false });
+    });
+  }
+
+  async #save(token: string, state: StorageState, save: SiteSave): Promise<SiteSaved> {
     // Without `sites`, the save would replace all of them.
     if (save.sites.length === 0) {
       throw invalid('This state has no site to save: give each cookie a domain, and each origin a host.');
@@ -233,8 +254,11 @@ export class SessionApi {
     };
     const query = Object.fromEntries(Object.entries(parameters).filter(([, value]) => value));
     const wishes = [save.isNewLogin && 'new-login', save.isRotation && 'rotation', save.releases && 'release'];
-    const headers = { Prefer: ['return=minimal', ...wishes.filter(Boolean)].join(', ') };
-    const answer = await this.#send({ method: 'PUT', query, headers, token, json: state, isRepeatable: save.releases });
+    const headers: Record<string, string> = { Prefer: ['return=minimal', ...wishes.filter(Boolean)].join(', ') };
+    if (save.isConditional) headers['If-Match'] = `"${save.base}"`;
+    // A tenant has too few idempotency keys for all rotations. The release or the condition stops a late copy of one.
+    const isRepeatable = save.isRotation && (save.releases || save.isConditional);
+    const answer = await this.#send({ method: 'PUT', query, headers, token, json: state, isRepeatable });
     const { kept = [], warnings = [] } = members(answer.text) as { kept?: string[]; warnings?: string[] };
     // The engine has its own words for a logout.
     for (const warning of warnings) if (!save.isLogout || !warning.includes('as a logout')) this.warn(warning);
@@ -245,17 +269,22 @@ export class SessionApi {
   }
 
   /** Calls with one `ticket` keep their place in the queue. */
-  async acquire(ticket: string, { since, ...json }: LockRequest): Promise<Granted> {
-    const turn = since === undefined ? {} : { query: { since, ...this.#format }, headers: { Prefer: 'turn' } };
+  async acquire(ticket: string, { since, keeps, ...json }: LockRequest): Promise<Granted> {
+    const headers = { Prefer: keeps ? 'turn, keep' : 'turn' };
+    const turn = since === undefined ? {} : { query: { since, ...this.#format }, headers };
     const answer = await this.#send({ method: 'POST', path: '/lock', idempotencyKey: ticket, json, ...turn });
-    const { token, sites, state, failure } = members(answer.text) as GrantedBody;
+    const { token, sites, state, failure, kept } = members(answer.text) as GrantedBody;
     if (typeof token !== 'string') throw unexpected(answer.node, answer.status);
     const failed = failure && { message: failure.message, at: performance.now() - failure.ageSeconds * 1000 };
-    return { token, failure: failed, sites: sites && new Sites(sites), state: state && { ...EMPTY_STATE, ...state } };
+    const login = { sites: sites && new Sites(sites), state: state && { ...EMPTY_STATE, ...state } };
+    return { token, failure: failed, isKept: kept === true, ...login };
   }
 
-  async renew(token: string, ttlSeconds: number): Promise<void> {
-    await this.#send({ method: 'PUT', path: '/lock', token, json: { ttlSeconds } }, 0);
+  /** Returns whether the lock is a turn that may still be kept. With `poll`, it waits for the recall. */
+  async renew(token: string, ttlSeconds: number, poll?: Poll): Promise<boolean> {
+    const json = poll ? { ttlSeconds, waitSeconds: poll.waitMs / 1000 } : { ttlSeconds };
+    const answer = await this.#send({ method: 'PUT', path: '/lock', token, json, ...poll }, 0);
+    return members(answer.text).kept === true;
   }
 
   /** The next holders are told of a `failure`. */
@@ -300,8 +329,19 @@ export class SessionApi {
     return this.#sites({ method: 'POST', path: '/refresh', token, json: { site, generation } });
   }
 
-  storeAnswer(token: string, site: string, answer: SiteAnswer): Promise<Sites> {
-    return this.#sites({ method: 'PUT', path: '/refresh', token, json: { site, answer } });
+  /** Stores the response to a refresh that began at this generation. An older server takes two calls for that. */
+  async storeAnswer(token: string, site: string, generation: number, answer: SiteAnswer): Promise<Sites> {
+    const store = (json: object) => this.#sites({ method: 'PUT', path: '/refresh', token, json });
+    if (!this.#needsMarker) {
+      try {
+        return await store({ site, generation, answer });
+      } catch (error) {
+        if (!lacksField(error)) throw error;
+        this.#needsMarker = true;
+      }
+    }
+    await this.beginRefresh(token, site, generation);
+    return store({ site, answer });
   }
 
   cancelRefresh(token: string, site: string): Promise<Sites> {
@@ -370,6 +410,6 @@ export class SessionApi {
 }
 
 type GrantedBody = Pick<Granted, 'token' | 'state'> &
-  { sites?: SitesBody; failure?: { message: string; ageSeconds: number } };
+  { sites?: SitesBody; kept?: boolean; failure?: { message: string; ageSeconds: number } };
 type Call = Omit<Request, 'name' | 'body'> & { token?: string; json?: object };
 const JSON_TYPE = { 'Content-Type': 'application/json' };

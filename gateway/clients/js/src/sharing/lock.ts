@@ -4,8 +4,9 @@
 
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { PSPError, SessionNotFoundError, hasCode } from '../errors.js';
-import { type Granted, type SessionApi, processName } from './api.js';
+import { hasCode } from '../errors.js';
+import { type SessionApi, processName } from './api.js';
+import { type Grant, type Held, Lease, stopwatch } from './lease.js';
 import { checkOptions, checkSeconds } from './options.js';
 import { Queue } from './queue.js';
 import type { HeldLock, LockOptions } from './types.js';
@@ -14,34 +15,16 @@ import type { HeldLock, LockOptions } from './types.js';
 const CALL_WAIT_SECONDS = 10;
 /** The same for a turn, which may no longer be needed, or find a lock to borrow. */
 const TURN_WAIT_SECONDS = 2;
-/** An agent that dies in its turn stops all others for so long. */
-const TURN_TTL_SECONDS = 10;
+/** An agent that dies in its turn stops all others for so long, and they continue within 10 s. */
+const TURN_TTL_SECONDS = 9;
 /** A user who will not wait for a lock still expects requests to outlast other agents' turns. */
 const MIN_TURN_PATIENCE_SECONDS = 30;
-const RENEWALS_PER_TTL = 3;
-/** The pause after a failed renewal. After an outage, little of the lock's time may be left. */
-const RENEWAL_RETRY_MS = 1000;
-/** The part of a lock's time that its holder can count on: the server's time began before the answer came. */
-const TRUSTED_SHARE = 0.8;
-
-/** A lock while it is held. */
-export interface Held extends HeldLock, Granted {
-  /** Whether it is an outer lock's, which a save must not release. */
-  isBorrowed: boolean;
-  /** Set by the holder, if its save has released the lock. */
-  isReleased?: boolean;
-  /** Set by the holder, to tell the next ones why its login has failed. */
-  ownFailure?: string;
-}
-
-interface Grant {
-  held: Held;
-  release: () => Promise<void>;
-}
 
 /** What makes a lock a turn. */
-interface Turn {
+export interface Turn {
   since: string;
+  /** Whether the agent offers to keep it until another client asks. */
+  keeps?: boolean;
   /** Ends the wait with `locked` once it is false. */
   isWanted: () => boolean;
 }
@@ -53,6 +36,11 @@ export function checkedLock(options: LockOptions = {}): Required<LockOptions> {
   checkSeconds('ttlSeconds', ttlSeconds, 1, 600);
   checkSeconds('waitSeconds', waitSeconds);
   return { ttlSeconds, waitSeconds, holder };
+}
+
+/** The lender answers for the time of a borrowed lock. */
+function borrowed({ token, signal }: HeldLock): Held {
+  return { token, signal, isBorrowed: true, confirm: () => Promise.resolve(true) };
 }
 
 /** One agent's lock. Inside the callback of an `outer` lock, it borrows that one: the borrowers take turns. */
@@ -69,8 +57,6 @@ export class Lock {
   #users = 0;
   /** Whether the holder has deleted the session, which ends the lock. */
   #hasDeleted = false;
-  /** When the server last granted or renewed the lock. */
-  #confirmedAt = 0;
   #grant?: Promise<Grant>;
   #held?: Held;
 
@@ -85,7 +71,7 @@ export class Lock {
   /** A lock that another process holds, for others to borrow. */
   static lent(api: SessionApi, token: string): Lock {
     const lock = new Lock(api);
-    lock.#held = { token, signal: new AbortController().signal, isBorrowed: true };
+    lock.#held = borrowed({ token, signal: new AbortController().signal });
     return lock;
   }
 
@@ -128,7 +114,7 @@ export class Lock {
     this.#users++;
     let grant: Grant | undefined;
     try {
-      grant = await (this.#grant ??= this.#take(turn));
+      grant = await (this.#grant ??= this.take(turn));
       this.#held = grant.held;
       return await task(this.#held);
     } finally {
@@ -142,63 +128,44 @@ export class Lock {
 
   /** Like `hold`, but throws `lock_lost` if the task may not have been alone for all of its time. */
   async holdThroughout<T>(task: (held: HeldLock) => T | Promise<T>): Promise<T> {
-    const { result, signal } = await this.hold(async ({ token, signal }) =>
-      ({ result: await task({ token, signal }), signal }));
+    const { result, signal } = await this.hold(async ({ token, signal }) => ({
+      result: await task({ token, signal }),
+      signal,
+    }));
     if (!this.#hasDeleted) signal.throwIfAborted();
     return result;
   }
 
-  async #take(turn?: Turn): Promise<Grant> {
+  /** Gets the lock, or borrows one. The caller must release it. */
+  async take(turn?: Turn): Promise<Grant> {
     for (;;) {
       const lender = this.#lender;
       if (lender) {
         const leave = await lender.#borrowers.enter();
-        const { token, signal } = lender.#held ?? {};
-        if (token && signal) {
-          return { held: { token, signal, isBorrowed: true }, release: () => Promise.resolve(leave()) };
-        }
+        if (lender.#held) return { held: borrowed(lender.#held), release: () => Promise.resolve(leave()) };
         leave();
       } else {
-        const granted = await this.#acquire(turn);
-        if (granted) return this.#keep(granted);
+        const lease = await this.#acquire(turn);
+        if (lease) return lease;
       }
     }
   }
 
-  #keep(granted: Granted): Grant {
-    const { token } = granted;
-    this.#confirmedAt = performance.now();
-    const [lost, released] = [new AbortController(), new AbortController()];
-    void this.#renew(token, lost, released.signal);
-    const held: Held = { ...granted, signal: lost.signal, isBorrowed: false };
-    const release = async () => {
-      released.abort();
-      if (held.isReleased) return;
-      const hasRunOut = performance.now() - this.#confirmedAt > TRUSTED_SHARE * this.#settings.ttlSeconds * 1000;
-      await this.#api.release(token, held.ownFailure).catch((error: unknown) => {
-        if (hasCode(error, 'lock_lost')) lost.abort(error);
-        else if (hasRunOut) {
-          const message = `Session "${this.#api.name}": the lock could not be renewed, and may have ended in the work.`;
-          lost.abort(new PSPError(`${message} Check the connection, and begin again.`, { code: 'lock_lost' }));
-        } else if (!(error instanceof SessionNotFoundError)) {
-          this.#api.warn(`The lock could not be released. It ends within ${this.#settings.ttlSeconds} s.`);
-        }
-      });
-    };
-    return { held, release };
-  }
-
   /** Returns nothing once there is a lock to borrow. */
-  async #acquire(turn?: Turn): Promise<Granted | undefined> {
+  async #acquire(turn?: Turn): Promise<Lease | undefined> {
     const end = performance.now() + this.#settings.waitSeconds * 1000;
-    const longest = Math.min(turn ? TURN_WAIT_SECONDS : CALL_WAIT_SECONDS,
-      this.#api.connection.transport.timeoutMs / 2000);
+    const longest = Math.min(
+      turn ? TURN_WAIT_SECONDS : CALL_WAIT_SECONDS,
+      this.#api.connection.transport.timeoutMs / 2000,
+    );
     let ticket = randomUUID();
     for (;;) {
       const start = performance.now();
       const waitSeconds = Math.min(longest, Math.max(0, Math.ceil(end - start)) / 1000);
       try {
-        return await this.#api.acquire(ticket, { ...this.#settings, waitSeconds, since: turn?.since });
+        const sinceRequest = stopwatch();
+        const request = { ...this.#settings, waitSeconds, since: turn?.since, keeps: turn?.keeps };
+        return new Lease(this.#api, await this.#api.acquire(ticket, request), request.ttlSeconds, sinceRequest);
       } catch (error) {
         if (hasCode(error, 'locked') && this.#lender) return undefined;
         const isOver = performance.now() >= end || (turn ? !turn.isWanted() : this.#api.signal?.aborted);
@@ -207,25 +174,6 @@ export class Lock {
         if (hasCode(error, 'lock_lost')) ticket = randomUUID();
         // A node with too many waiters answers at once.
         await sleep(Math.max(0, Math.min(start + 1000, end) - performance.now()));
-      }
-    }
-  }
-
-  async #renew(token: string, lost: AbortController, released: AbortSignal): Promise<void> {
-    const { ttlSeconds } = this.#settings;
-    const intervalMs = (ttlSeconds * 1000) / RENEWALS_PER_TTL;
-    let pauseMs = intervalMs;
-    while (!released.aborted && !lost.signal.aborted) {
-      try {
-        await sleep(pauseMs, undefined, { signal: released, ref: false });
-        await this.#api.renew(token, ttlSeconds);
-        this.#confirmedAt = performance.now();
-        pauseMs = intervalMs;
-      } catch (error) {
-        const isOutage = error instanceof PSPError && (error.status === undefined || error.status >= 500);
-        pauseMs = isOutage ? Math.min(intervalMs, RENEWAL_RETRY_MS) : intervalMs;
-        // After any other error, the next renewal may still be in time.
-        if (hasCode(error, 'lock_lost') && !released.aborted) lost.abort(error);
       }
     }
   }

@@ -12,8 +12,9 @@ import { changes } from './changes.js';
 import { credentialsOf, framesWithoutToken, hasPortableKey } from './credentials.js';
 import type { Driver } from './driver.js';
 import { type Cause, type Check, explain } from './explain.js';
+import type { Held } from './lease.js';
 import { type Lessons, noteRedeemed } from './lessons.js';
-import type { Held, Lock } from './lock.js';
+import type { Lock } from './lock.js';
 import type { Settings } from './options.js';
 import { matches } from './patterns.js';
 import { type WorkingCopy, onlySite } from './protocol/copy.js';
@@ -24,6 +25,7 @@ import { type Reports, isFresh } from './reports.js';
 import {
   EMPTY_STATE, addressesIn, hostOf, isEmpty, isSame, partOf, sitesIn, supersedes, withUnvisited,
 } from './states.js';
+import type { TurnLock } from './turn-lock.js';
 import type { Updates } from './updates.js';
 
 /** A failure seems later than it was, by the time that the server's response has taken. */
@@ -36,7 +38,7 @@ export interface Parts {
   api: SessionApi;
   lock: Lock;
   /** The lock for the turns of the context's requests. */
-  turnLock: Lock;
+  turnLock: TurnLock;
   updates: Updates;
   copy: WorkingCopy;
   driver: Driver;

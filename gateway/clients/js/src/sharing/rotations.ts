@@ -6,7 +6,7 @@ import { hasCode } from '../errors.js';
 import { unfolded } from '../session-storage.js';
 import { ignore } from '../tabs.js';
 import type { Cookie, StorageState } from '../types.js';
-import type { Held } from './lock.js';
+import type { Held } from './lease.js';
 import type { Parts } from './logins.js';
 import { type SiteAnswer, stamped, successorIn } from './protocol/answers.js';
 import type { Observation, Observed } from './protocol/cookies.js';
@@ -116,8 +116,11 @@ export class Rotations {
     // A replay would leave another agent without the token that stays with this one.
     const call = cookies.hasKeptToken ? undefined : notes.call;
     const stored = stamped(answer, { ...notes, call, at: String(atMs) }, set);
-    await api.beginRefresh(token, site, copy.sites.status(site).generation);
-    served.generation = copy.answered(site, await api.storeAnswer(token, site, stored));
+    const { generation } = copy.sites.status(site);
+    const sites = await api.storeAnswer(token, site, generation, stored);
+    // A move to another region changes the version, also under a lock.
+    if (sites.body.version !== copy.stored.version) await updates.load();
+    served.generation = copy.answered(site, sites);
     tokens.learn(site, [{ ...stored, generation: served.generation }]);
   }
 
@@ -192,10 +195,14 @@ export class Rotations {
       ]),
     );
     const state = withEntries(copy.stored.state, entries, places);
-    const save = { sites, generations, base: copy.stored.version, isRotation: true, releases: !held.isBorrowed };
+    const fence = { releases: !held.isBorrowed && !held.isKept, isConditional: held.isKept };
+    const save = { sites, generations, base: copy.stored.version, isRotation: true, ...fence };
     const { version, kept, isReleased } = await api.save(held.token, state, save);
     held.isReleased = isReleased;
-    if (kept.length > 0) return api.warn(`The server has refused a new credential of ${kept.join(', ')} as spent.`);
+    if (kept.length > 0) {
+      held.isKept = false;
+      return api.warn(`The server has refused a new credential of ${kept.join(', ')} as spent.`);
+    }
     copy.saved(state, version, generations);
     copy.rebase(entries, storage?.isShown === false ? cookies.places : places);
     if (storage) tokens.notePlaces();

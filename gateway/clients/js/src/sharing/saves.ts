@@ -4,6 +4,7 @@ import { debug } from '../debug.js';
 import { besideOthers } from '../identity.js';
 import type { StorageState } from '../types.js';
 import { mayLoseLogin } from './credentials.js';
+import type { Held } from './lease.js';
 import { noteRedeemed } from './lessons.js';
 import type { Logins, Parts } from './logins.js';
 import { type Outcome, changedPlaces, merge } from './protocol/merge.js';
@@ -37,7 +38,7 @@ export type Trust = 'checked' | 'unchecked' | 'cautious';
 
 /** Saves the context's changes, and returns the sites that `cautious` left out. The caller is in the agent's queue. */
 export async function saveChanges(parts: Parts, logins: Logins, trust: Trust): Promise<string[]> {
-  const { api, lock, driver, settings, updates } = parts;
+  const { api, lock, turnLock, driver, settings, updates } = parts;
   const { copy, cookies, tokens } = updates;
   // The context and its base are compared as of one moment.
   const [state, base] = await updates.alone(async () => [await driver.read(), copy.base] as const);
@@ -45,78 +46,83 @@ export async function saveChanges(parts: Parts, logins: Logins, trust: Trust): P
   let skipped: string[] = [];
   // They come last, because the user may turn a warning into an error.
   const warnings: string[] = [];
-  await lock.hold(
-    async (held) => {
-      await logins.load(held);
-      await updates.alone(async () => {
-        const { stored } = copy;
-        const ours = copy.withPulled(state, base);
-        const refused = (sites: string[]) =>
-          sites.flatMap((site) => {
-            const own = entriesOf(copy.part(ours, site));
-            const lost = changedPlaces(copy.part(ours, site), copy.part(base, site)).flatMap((it) => own.get(it) ?? []);
-            return warningOf(site, { kind: 'superseded', lost }) ?? [];
-          });
-        const isExclusive = settings.isExclusive && trust !== 'cautious';
-        const circumstances = { copy, cookies, tokens, isExclusive, isChecked: trust === 'checked' };
-        const all = changedSites(parts, logins, ours).map((site) => ({ site, ...merge(site, ours, circumstances) }));
-        const outcomes = all.filter((it) => trust !== 'cautious' || !['logout', 'doubtful', 'guest'].includes(it.kind));
-        skipped = all.filter((it) => !outcomes.includes(it)).map(({ site }) => site);
-        // A rollback does not undo what the site has ended, and the report of health has its own warning.
-        const isBySite = (site: string) => !['logout', 'cleared'].includes(logins.logoutAt(site).cause);
-        warnings.push(
-          ...outcomes
-            .filter(({ site, kind }) => kind !== 'logout' || !isBySite(site))
-            .flatMap((it) => warningOf(it.site, it) ?? []),
-        );
-        for (const { site, kind } of outcomes) debug?.(`"${api.name}": the work's result at ${site}: ${kind}`);
-        const isEmptied = (site: string) => isEmpty(copy.part(ours, site)) && mayLoseLogin(copy.part(base, site), ours);
-        const logouts = outcomes
-          .filter(({ site, kind }) => kind === 'logout' || (kind === 'changes' && isEmptied(site)))
-          .map(({ site }) => logins.logoutAt(site));
-        // This report stays with the last good version, so that a rollback to it does not end the alarm.
-        for (const { site, cause, url } of logouts.filter((it) => isBySite(it.site))) {
-          await parts.reports.send({ site, cause, url, status: 'needs_login' });
-        }
+  const isInsideLock = lock.token !== undefined;
+  const saveUnder = async (held: Held) => {
+    held.isKept = false;
+    await logins.load(held);
+    await updates.alone(async () => {
+      const { stored } = copy;
+      const ours = copy.withPulled(state, base);
+      const refused = (sites: string[]) =>
+        sites.flatMap((site) => {
+          const own = entriesOf(copy.part(ours, site));
+          const lost = changedPlaces(copy.part(ours, site), copy.part(base, site)).flatMap((it) => own.get(it) ?? []);
+          return warningOf(site, { kind: 'superseded', lost }) ?? [];
+        });
+      const isExclusive = settings.isExclusive && trust !== 'cautious';
+      const circumstances = { copy, cookies, tokens, isExclusive, isChecked: trust === 'checked' };
+      const all = changedSites(parts, logins, ours).map((site) => ({ site, ...merge(site, ours, circumstances) }));
+      const outcomes = all.filter((it) => trust !== 'cautious' || !['logout', 'doubtful', 'guest'].includes(it.kind));
+      skipped = all.filter((it) => !outcomes.includes(it)).map(({ site }) => site);
+      // A rollback does not undo what the site has ended, and the report of health has its own warning.
+      const isBySite = (site: string) => !['logout', 'cleared'].includes(logins.logoutAt(site).cause);
+      warnings.push(
+        ...outcomes
+          .filter(({ site, kind }) => kind !== 'logout' || !isBySite(site))
+          .flatMap((it) => warningOf(it.site, it) ?? []),
+      );
+      for (const { site, kind } of outcomes) debug?.(`"${api.name}": the work's result at ${site}: ${kind}`);
+      const isEmptied = (site: string) => isEmpty(copy.part(ours, site)) && mayLoseLogin(copy.part(base, site), ours);
+      const logouts = outcomes
+        .filter(({ site, kind }) => kind === 'logout' || (kind === 'changes' && isEmptied(site)))
+        .map(({ site }) => logins.logoutAt(site));
+      // This report stays with the last good version, so that a rollback to it does not end the alarm.
+      for (const { site, cause, url } of logouts.filter((it) => isBySite(it.site))) {
+        await parts.reports.send({ site, cause, url, status: 'needs_login' });
+      }
 
-        const merged = outcomes.flatMap((it) => (it.kind === 'changes' && it.places.length > 0 ? [it] : []));
-        if (merged.length > 0) {
-          const sites = copy.sites.withGroups(merged.map(({ site }) => site));
-          const whole = { ...stored.state };
-          for (const it of merged) Object.assign(whole, splice(whole, it.state, copy.within(copy.groupOf(it.site))));
-          const { version, kept } = await api.save(held.token, whole, { sites, base: stored.version });
-          warnings.push(...refused(kept));
-          if (kept.length === 0) {
-            copy.saved(whole, version, new Map());
-            copy.rebase(
-              entriesOf(ours),
-              merged.flatMap(({ places }) => places),
-            );
-          }
+      const merged = outcomes.flatMap((it) => (it.kind === 'changes' && it.places.length > 0 ? [it] : []));
+      const replacing = outcomes.filter(({ kind }) => kind === 'login' || kind === 'logout');
+      if (merged.length > 0) {
+        const sites = copy.sites.withGroups(merged.map(({ site }) => site));
+        const whole = { ...stored.state };
+        for (const it of merged) Object.assign(whole, splice(whole, it.state, copy.within(copy.groupOf(it.site))));
+        const releases = !isInsideLock && !held.isBorrowed && replacing.length + logouts.length === 0;
+        const save = { sites, base: stored.version, releases };
+        const { version, kept, isReleased } = await api.save(held.token, whole, save);
+        held.isReleased = isReleased;
+        warnings.push(...refused(kept));
+        if (kept.length === 0) {
+          copy.saved(whole, version, new Map());
+          copy.rebase(
+            entriesOf(ours),
+            merged.flatMap(({ places }) => places),
+          );
         }
+      }
 
-        const replacing = outcomes.filter(({ kind }) => kind === 'login' || kind === 'logout');
-        if (replacing.length > 0) {
-          const isFirst = !stored.sites.body.id;
-          const group = isFirst && settings.group.length > 1 ? settings.group : [];
-          const sites = copy.sites.withGroups([...replacing.map(({ site }) => site), ...group]);
-          const whole = besideOthers(ours, stored.state);
-          const refresh = isFirst || settings.sites ? settings.refresh : undefined;
-          const save = { sites, refresh, group, isLogout: logouts.length > 0 };
-          const { kept } = await api.save(held.token, whole.state, save);
-          warnings.push(...whole.warnings, ...refused(kept));
-          await noteRedeemed(api, whole.state, [...copy.redeemers]);
-          await updates.load();
-          const saved = [...sites, ...sitesIn(ours, copy.known).filter(() => isFirst)].map((site) => copy.siteOf(site));
-          updates.restored(saved.filter((site) => !kept.includes(site)));
-        }
-        for (const { isThirdParty, ...logout } of logouts) {
-          if (!isThirdParty || copy.has(logout.site)) await parts.reports.send({ ...logout, status: 'needs_login' });
-        }
-      });
-    },
-    lock.token ? undefined : { since: copy.stored.version, isWanted: () => true },
-  );
+      if (replacing.length > 0) {
+        const isFirst = !stored.sites.body.id;
+        const group = isFirst && settings.group.length > 1 ? settings.group : [];
+        const sites = copy.sites.withGroups([...replacing.map(({ site }) => site), ...group]);
+        const whole = besideOthers(ours, stored.state);
+        const refresh = isFirst || settings.sites ? settings.refresh : undefined;
+        const save = { sites, refresh, group, isLogout: logouts.length > 0 };
+        const { kept } = await api.save(held.token, whole.state, save);
+        warnings.push(...whole.warnings, ...refused(kept));
+        await noteRedeemed(api, whole.state, [...copy.redeemers]);
+        await updates.load();
+        const saved = [...sites, ...sitesIn(ours, copy.known).filter(() => isFirst)].map((site) => copy.siteOf(site));
+        updates.restored(saved.filter((site) => !kept.includes(site)));
+      }
+      for (const { isThirdParty, ...logout } of logouts) {
+        if (!isThirdParty || copy.has(logout.site)) await parts.reports.send({ ...logout, status: 'needs_login' });
+      }
+    });
+  };
+  const turn = { since: copy.stored.version, isWanted: () => true };
+  if (turnLock.isKept) await turnLock.hold(saveUnder, turn);
+  else await lock.hold(saveUnder, isInsideLock ? undefined : turn);
   for (const warning of warnings) api.warn(warning);
   return skipped;
 }

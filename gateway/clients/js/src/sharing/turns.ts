@@ -6,8 +6,9 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PSPError, hasCode } from '../errors.js';
-import type { Held, Lock } from './lock.js';
+import type { Held } from './lease.js';
 import type { Queue } from './queue.js';
+import { type TurnLock, unconfirmed } from './turn-lock.js';
 
 /** Requests of one context that wait. A further one ends the work. */
 const MAX_WAITING = 1_024;
@@ -47,15 +48,16 @@ interface Waiting {
   reject: (error: unknown) => void;
 }
 
+/** The requests of one context that wait for a turn. */
 export class Turns {
-  readonly #lock: Lock;
+  readonly #lock: TurnLock;
   readonly #queue: Queue;
   readonly #steps: Steps;
   #waiting: Waiting[] = [];
   #running?: Promise<void>;
 
   /** `queue` keeps turns apart from the agent's restores and saves. */
-  constructor(lock: Lock, queue: Queue, steps: Steps) {
+  constructor(lock: TurnLock, queue: Queue, steps: Steps) {
     this.#lock = lock;
     this.#queue = queue;
     this.#steps = steps;
@@ -97,7 +99,8 @@ export class Turns {
     for (let losses = 0; isWanted();) {
       try {
         await this.#queue.run(() =>
-          this.#lock.hold((held) => this.#turn(held), { since: this.#steps.version(), isWanted }));
+          this.#lock.hold((held) => this.#turn(held), { since: this.#steps.version(), isWanted }),
+        );
         losses = 0;
       } catch (error) {
         if (hasCode(error, 'lock_lost') && ++losses < MAX_ROUNDS) continue;
@@ -111,23 +114,34 @@ export class Turns {
 
   async #turn(held: Held): Promise<void> {
     await this.#steps.begin(held);
-    const begin = ({ job, resolve }: Waiting) => {
-      const running = job.run().then(() => true);
-      resolve(running);
-      // The caller of `take` gets the error.
-      return running.catch(() => false);
-    };
     // What is unsaved comes first: the next response could replace it.
-    const first = this.#steps.hasUnsaved() ? undefined : this.#waiting.shift();
-    if (first) {
-      const running = [begin(first)];
-      if (!first.job.isAlone) {
-        await Promise.race([running[0], sleep(ALONE_MS, undefined, { ref: false })]);
-        const count = this.#waiting.findIndex(({ job }) => job.isAlone || job.source !== first.job.source);
-        running.push(...this.#waiting.splice(0, count < 0 ? Infinity : count).map(begin));
-      }
-      await Promise.all(running);
-    }
+    if (!this.#steps.hasUnsaved()) await this.#send(held);
     await this.#steps.end(held, () => this.#waiting.length > 0);
   }
+
+  /** After a pause of this process, another agent may have had the lock, and spent what these requests carry. */
+  async #send(held: Held): Promise<void> {
+    if (!(await held.confirm())) throw unconfirmed();
+    const first = this.#steps.hasUnsaved() ? undefined : this.#waiting.shift();
+    if (!first) return;
+    const running = [begin(first)];
+    if (!first.job.isAlone) {
+      await Promise.race([running[0], sleep(ALONE_MS, undefined, { ref: false })]);
+      if (await held.confirm()) running.push(...this.#companyOf(first.job).map(begin));
+    }
+    await Promise.all(running);
+  }
+
+  /** Removes the waiting requests that may share the turn of this one. */
+  #companyOf({ source }: Job): Waiting[] {
+    const count = this.#waiting.findIndex(({ job }) => job.isAlone || job.source !== source);
+    return this.#waiting.splice(0, count < 0 ? Infinity : count);
+  }
+}
+
+/** Runs a job. The caller of `take` gets its error. */
+function begin({ job, resolve }: Waiting): Promise<boolean> {
+  const running = job.run().then(() => true);
+  resolve(running);
+  return running.catch(() => false);
 }

@@ -65,8 +65,9 @@ export class Updates {
   }
 
   /** The same inside `alone`. */
-  async load({ sites, state }: Partial<Granted> = {}): Promise<Snapshot> {
+  async load(granted: Partial<Granted> = {}): Promise<Snapshot> {
     const { copy, tokens } = this;
+    const { sites, state }: Partial<Granted> = granted.isContinued ? { sites: copy.sites } : granted;
     const [earlier, month] = [copy.stored, new Date().getUTCMonth()];
     const isGiven =
       sites &&
@@ -140,6 +141,8 @@ export class Updates {
       }
       const isDue = () => !signal.aborted && (version === undefined || isNewer(version, this.copy.stored.version));
       while (isDue() && performance.now() - this.busyAt < BUSY_MS) await sleep(BUSY_MS / 4);
+      // The event of this agent's own save can arrive before the response to it.
+      await this.alone(ignore);
       if (!isDue()) continue;
       // The next event or turn makes up for a failure.
       const syncing = this.sync().catch(ignore);

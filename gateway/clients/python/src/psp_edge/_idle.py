@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 
 import httpx
 
-KEEP_SECONDS = 15
+KEEP_SECONDS = 50
 """Less than the time after which nodes, proxies and NAT gateways usually drop a connection."""
 _MAX_IDLE = 32
 
