@@ -53,12 +53,13 @@ async fn an_upgraded_cluster_gives_up_its_first_region_and_founds_it_anew() {
 
     load.start();
     load.until_served().await;
+    let voters = fleet.voters("meta").len();
     fleet.cluster = fleet.cluster.with_program(PSPD);
     for node in 0..9 {
         fleet.stop(node).await;
         fleet.start(&[node]).await;
     }
-    assert_eq!(fleet.voters("meta").len(), 3);
+    assert_eq!(fleet.voters("meta").len(), voters);
     fleet.run("cluster upgrade");
     fleet.until_all_nine_vote().await;
     fleet.until_records_span().await;
