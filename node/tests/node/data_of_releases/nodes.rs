@@ -180,19 +180,32 @@ impl<'a> Ask<'a> {
 }
 
 impl Nodes {
+    /// Retries while the nodes elect a leader, as they may on a busy machine. Such a request has changed nothing.
     pub(super) async fn ask(&self, ask: Ask<'_>) -> Answer {
+        kit::until("the cluster is available", async || {
+            let answer = self.ask_once(&ask).await;
+            (answer.body["code"] != "unavailable").then_some(answer)
+        })
+        .await
+    }
+
+    async fn ask_once(&self, ask: &Ask<'_>) -> Answer {
         let is_admin = ["/admin/", "/metrics"]
             .iter()
             .any(|it| ask.path.starts_with(it));
         let node = self.0.node(ask.node);
         let base = if is_admin { node.admin } else { node.http };
         let url = format!("{base}{}", ask.path);
-        let mut request = self.0.http.request(ask.method, url).bearer_auth(ask.key);
+        let mut request = self
+            .0
+            .http
+            .request(ask.method.clone(), url)
+            .bearer_auth(ask.key);
         if !ask.body.is_null() {
             request = request.json(&ask.body);
         }
-        if let Some((name, value)) = ask.header {
-            request = request.header(name, value);
+        if let Some((name, value)) = &ask.header {
+            request = request.header(*name, value);
         }
         let answer = request.send().await.expect("it answers");
         let etag = answer.headers().get("etag");
