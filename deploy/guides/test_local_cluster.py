@@ -62,7 +62,8 @@ def test_choose_a_conflict(workstation: Reader) -> None:
         for link in eu-us us-ap; do pspd dev link cut $link; done
         echo sid=isolated | {save_in_us}
         pspd region failover us --force
-        until {LOAD} --endpoint http://127.0.0.1:{port}; do sleep 1; done
+        # With discovery, the isolated region could serve this before the takeover.
+        until {LOAD} --no-discovery --endpoint http://127.0.0.1:{port}; do sleep 1; done
         for link in eu-us us-ap; do pspd dev link heal $link; done
         until version=$(pspd session conflicts @shop -o json | jq -er '.conflicts[0].version'); do sleep 1; done
     """)
