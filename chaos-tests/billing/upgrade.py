@@ -2,6 +2,7 @@
 
 import copy
 import shutil
+import time
 from pathlib import Path
 
 from cluster import Cluster, Json, wait_for
@@ -10,6 +11,8 @@ from tenant import Tenant
 
 PLANS = ["professional", "enterprise", "payg"]
 MONTHS = ["2031-06", "2031-07"]
+# Two periods of the gateways' reports of calls. Only after one does the pause that follows count as an outage.
+REPORT_SECONDS = 10
 
 
 def use(tenants: list[Tenant]) -> None:
@@ -29,30 +32,25 @@ def is_booked(tenant: Tenant) -> bool:
     return ledger.count('"kind":"session"') >= len(tenant.history.activations)
 
 
-def amounts_of(invoice: Json) -> list[int]:
-    """The total and the lines, before an SLA credit and what that carries forward.
-
-    A pause between two visits counts as an outage only if the first visit was long enough to report its calls.
-    """
-    lines = [(line["item"] in ("slaCredit", "carriedForward"), line["microDollars"]) for line in invoice["lines"]]
-    credit = sum(amount for is_credit, amount in lines if is_credit)
-    return [invoice["totalMicroDollars"] - credit, *sorted(amount for is_credit, amount in lines if not is_credit)]
+def amounts_of(invoice: Json, left_out: tuple[str, ...]) -> list[int]:
+    """The total and the amounts of the lines, without these items."""
+    total = invoice["totalMicroDollars"] - sum(x["microDollars"] for x in invoice["lines"] if x["item"] in left_out)
+    return [total, *sorted(x["microDollars"] for x in invoice["lines"] if x["item"] not in left_out)]
 
 
-def go_on(tenants: list[Tenant], new: Path | None) -> dict[str, list[int]]:
-    """Plays the rest of the month, after an upgrade if `new` is set. Returns each invoice's total and its amounts."""
-    cluster, amounts = tenants[0].cluster, {}
+def go_on(tenants: list[Tenant], new: Path | None) -> dict[str, Json]:
+    """Plays the rest of the month, after an upgrade if `new` is set. Returns the invoices by their paths."""
+    cluster = tenants[0].cluster
     cluster.program = new or cluster.program
     with cluster.running(start_of(MONTHS[1]) + 17 * DAY + HOUR):
         if new:
             cluster.command("cluster", "upgrade")
         use(tenants)
+        time.sleep(REPORT_SECONDS)
     with cluster.running(start_of(MONTHS[1]) + 33 * DAY):
         paths = [f"{tenant.path}/invoices/{month}" for tenant in tenants for month in MONTHS]
         wait_for("the months to close", lambda: all(cluster.admin("GET", x)["status"] == "closed" for x in paths))
-        for path in paths:
-            amounts[path] = amounts_of(cluster.admin("GET", path))
-    return amounts
+        return {path: cluster.admin("GET", path) for path in paths}
 
 
 def upgrade(released: Path, program: Path, folder: Path, seed: int) -> tuple[Json, list[str]]:
@@ -64,11 +62,16 @@ def upgrade(released: Path, program: Path, folder: Path, seed: int) -> tuple[Jso
     with cluster.running(start_of(MONTHS[1]) + 7 * DAY + HOUR):
         use(tenants)
     shutil.copytree(cluster.data, folder / "copy")
-    old = go_on(copy.deepcopy(tenants), None)
+    old_invoices = go_on(copy.deepcopy(tenants), None)
     cluster.data.rename(folder / "not-upgraded")
     (folder / "copy").rename(cluster.data)
-    new = go_on(tenants, program)
-    figures = {"invoices": len(old), "lines": sum(len(amounts) - 1 for amounts in old.values())}
+    new_invoices = go_on(tenants, program)
+    # Releases before format 14 record no outage, so only the upgraded copy credits the last pause.
+    has_credits = any(line["item"] == "slaCredit" for invoice in old_invoices.values() for line in invoice["lines"])
+    left_out = () if has_credits else ("slaCredit", "carriedForward")
+    old = {path: amounts_of(invoice, left_out) for path, invoice in old_invoices.items()}
+    new = {path: amounts_of(invoice, left_out) for path, invoice in new_invoices.items()}
+    figures = {"invoices": len(old), "lines": sum(len(amounts) - 1 for amounts in old.values()), "credits": has_credits}
     return figures, [
         f"{path}: total and lines are {new[path]}, not {old[path]}" for path in old if new[path] != old[path]
     ]
