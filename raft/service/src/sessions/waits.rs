@@ -114,7 +114,7 @@ impl Writes {
         if let Some(lock) = lock.filter(|lock| *lock.is_kept) {
             let _released = Released::new(permit);
             let is_recalled = self.wait(key, recall, end).await;
-            // Otherwise, a wait ends early if the leader is lost. The holder might then be unable to save a rotation.
+            // An early end without a recall means that the leader is lost, so the holder could not save a rotation.
             *lock.is_kept = !is_recalled && Instant::now() >= end;
         }
         reply
