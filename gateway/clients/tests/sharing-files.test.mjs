@@ -250,6 +250,7 @@ describe('with a browser', { skip: !process.env.RARE && 'needs RARE=1' }, () => 
     t.after(site.stop);
     const { use } = await stored();
     const context = await remoteContext(t);
+    await assert.rejects(use(String, { context }), /Pass an existing one in place of the browser/);
     await assert.rejects(use(String, {}, context), { code: 'needs_login' });
     assert.ok(await use(async () => call(await open(context, site)), site.options, context));
     await assert.rejects(use(assert.fail.bind(null, 'mine'), {}, context), /mine/);

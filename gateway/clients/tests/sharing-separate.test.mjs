@@ -107,7 +107,9 @@ test('a sealed session is shared, until an option says otherwise, also for agent
 });
 
 test('`separate` and `rotating` are checked', async () => {
-  const { use } = await withSession('opaque');
+  const { use, warnings } = await withSession('opaque');
+  await use(visit, { separate: ['app'], rotating: ['ap'] });
+  assert.match(warnings.join('\n'), /^[^\n]*`rotating` has "ap", but the login has no such cookie[^\n]*$/);
   await assert.rejects(use(visit, { separate: [1] }), /`separate` is invalid/);
   await assert.rejects(use(visit, { separate: ['app'], rotating: ['app'] }), /both name "app"/);
 });

@@ -30,5 +30,5 @@ export async function forgetCookie(name: string, cookie: string): Promise<void> 
     throw invalid(`Nothing is stored about a cookie "${cookie}". \`${PROGRAM} status ${name}\` lists the names.`);
   }
   for (const site of having) await forget(api, { site, name: cookie }, sites.status(site));
-  say(`Agents that start from now on judge the cookie "${cookie}" of ${having.join(', ')} anew.`);
+  say(`Agents that start from now on judge "${cookie}" of ${having.join(', ')} anew.`);
 }

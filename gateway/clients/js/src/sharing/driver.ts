@@ -114,7 +114,9 @@ export class Driver {
 
   warnOfMismatch(): void {
     const other = differences(this.#identity ?? {}, { userAgent: this.#userAgent });
-    const advice = 'If the site compares that, start again without a user agent of your own.';
+    const advice = this.settings.isExisting
+      ? 'An existing context keeps its own. If the site compares that, save the login from this browser.'
+      : 'If the site compares that, start again without a user agent of your own.';
     if (other) this.adapter.engine.warn(`The login was saved with ${other}, unlike this context. ${advice}`);
   }
 

@@ -64,6 +64,9 @@ export function checkUseOptions(options: UseOptions<never>): void {
   }
   const both = separate.find((name) => rotating.includes(name));
   if (both !== undefined) throw invalid(`\`rotating\` and \`separate\` both name "${both}": remove it from one.`);
+  if (options.context && 'newPage' in options.context) {
+    throw invalid('`context` takes the options for a new context. Pass an existing one in place of the browser.');
+  }
   if (options.context && 'storageState' in options.context) {
     throw invalid('`context` must not have a storageState: the session is the state. Save yours under the name first.');
   }

@@ -4,6 +4,7 @@ import { invalid } from '../errors.js';
 import type { Snapshot } from './api.js';
 import { hasRefreshToken, seemsLoggedOut } from './credentials.js';
 import type { Logins, Parts } from './logins.js';
+import { familyName } from './protocol/families.js';
 import { ADVICE } from './reasons.js';
 import { hasRotatingCookie } from './treatments.js';
 
@@ -38,6 +39,13 @@ export function warnAbout(
   for (const host of sites.body.id ? (settings.sites ?? []) : []) {
     if (sites.anyInGroup(copy.siteOf(host), ({ stored }) => stored)) continue;
     api.warn(`\`sites\` has ${host}, but the session has nothing of that site. Check its spelling.`);
+  }
+  const cookieNames = new Set(state.cookies.flatMap((cookie) => [cookie.name, familyName(cookie)]));
+  for (const option of isStored ? (['separate', 'rotating'] as const) : []) {
+    for (const name of settings[option].filter((it) => !cookieNames.has(it))) {
+      const withoutValue = name.replace(/=.*/s, '=...');
+      api.warn(`\`${option}\` has "${withoutValue}", but the login has no such cookie. Check its spelling.`);
+    }
   }
   const rotates = hasRefreshToken(state) || sites.names.some((site) => hasRotatingCookie(sites.status(site)));
   if (rotates && browserType !== 'chromium' && !settings.isExclusive) {

@@ -48,7 +48,8 @@ function argumentsOf(method: 'use' | 'lease', { browser, rest }: Use) {
   if (typeof (browser as Browser | undefined)?.newContext !== 'function' && !isContext(browser)) {
     throw invalid(
       `\`${method}\` needs a Playwright browser, as \`await chromium.launch()\` returns it, or a ` +
-        'context: not a page or `chromium` itself. Other tools have `lock`, `refresh` and `sites`.',
+        'context: not a page or `chromium` itself, a list, or a promise that lacks its `await`. ' +
+        'Other tools have `lock`, `refresh` and `sites`.',
     );
   }
   checkFunction(`The last argument of \`${method}\``, work);

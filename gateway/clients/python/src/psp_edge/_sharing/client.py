@@ -42,7 +42,7 @@ class Sharing:
         if not hasattr(browser, "new_context"):
             raise PSPError(
                 "`use` needs a Playwright browser, as `chromium.launch()` returns it, or a context: not a page or "
-                "`chromium` itself. Other tools have `lock` and `refresh`."
+                "`chromium` itself, a list, or a coroutine that lacks its `await`. Other tools have `lock` and `refresh`."
             )
         traits = {
             "hasCheck": bool(options.check),
