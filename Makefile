@@ -98,7 +98,7 @@ test-releases: ## The data, requests and examples of every release, and upgrades
 	@released=$$(chaos-tests/released) && PSPD_BEFORE=$$released .ci/rust-tests releases
 	@.ci/clients released $(TESTED)
 
-test-clients: ## The client packages, their commands, fixtures, guides and installs
+test-clients: ## The client packages, their commands and fixtures
 	$(SETUP_SUITES)
 	$(BUILD_TESTED)
 	@.ci/clients suite $(TESTED)
@@ -114,9 +114,10 @@ test-hosted: ## The worker, hosted browsers and the console
 	@.ci/clients hosted $(TESTED)
 	@.ci/console rare $(TESTED)
 
-test-tools: ## The newest version of each browser tool, and logins that pass between them
+test-tools: ## The guides and installs, the newest version of each browser tool, and logins that pass between them
 	$(SETUP_SUITES)
 	$(BUILD_TESTED)
+	@.ci/clients guides $(TESTED)
 	@.ci/clients newest $(TESTED)
 	@.ci/clients compatibility $(TESTED)
 
