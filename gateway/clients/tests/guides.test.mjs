@@ -19,7 +19,7 @@ import { decide } from './support/home.mjs';
 import { CLIENTS, run as runProgram } from './support/programs.mjs';
 import { startWorker } from './support/worker.mjs';
 
-const RARE = { skip: !process.env.RARE && 'part of `make test-clients`' };
+const RARE = { skip: !process.env.RARE && 'part of `make test-tools`' };
 const SITE = '127.0.0.1';
 const COOKIES = [{ name: 'sid', value: 'secret', domain: SITE, path: '/', httpOnly: true }];
 const skip = () => {};
