@@ -179,10 +179,19 @@ pub struct SiteHost {
 
 /// How a client tells whether a login works.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
 #[schema(as = SiteCheck)]
 pub struct Check {
-    /// A page that the login opens. Its user, query and fragment are dropped, and at most 512 bytes may remain.
+    /// A page that the login opens. Its user is dropped, and without `keepQuery` also its query and fragment. At most
+    /// 512 bytes may remain.
     pub url: String,
+    /// Stores the query and fragment of `url` too. Every reader sees them, so they must hold no secret.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_query: bool,
+    /// The names of up to 8 headers that a gate in front of the site may need. A refusal of a request that lacks one
+    /// says nothing about the login.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub headers: Vec<String>,
     /// A selector of at most 512 bytes that this page has only while it is logged in.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -243,6 +243,21 @@ async fn nothing_of_turns_reaches_the_store_before_their_format() {
 }
 
 #[tokio::test]
+async fn no_header_of_a_check_reaches_the_store_before_its_format() {
+    for format in [Format::TURNS, Format::CHECK_HEADERS] {
+        let setup = Setup::with_format(format).await;
+        let url = format!("http://{}{}/sites", setup.http(), new_session(&setup).await);
+        let check = json!({"url": "https://a.test/", "headers": ["x-gate"]});
+        let body = json!({"site": "a.test", "check": check});
+        let request = build_request(url, "PATCH".parse().unwrap(), KEY, &body);
+        send(setup.http(), Protocol::Http1, request).await;
+        let written = format!("{:?}", setup.fake.writes().pop().unwrap().op);
+        assert!(written.contains("https://a.test/"), "{written}");
+        assert_eq!(written.contains("x-gate"), format == Format::CHECK_HEADERS);
+    }
+}
+
+#[tokio::test]
 async fn nothing_of_kept_turns_reaches_the_store_before_their_format() {
     for format in [Format::TURNS, Format::KEPT_TURNS] {
         let setup = Setup::with_format(format).await;

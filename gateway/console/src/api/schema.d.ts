@@ -3696,6 +3696,8 @@ export interface components {
             removed: components["schemas"]["ChangedEntry"][];
         };
         SiteCheck: {
+            headers?: string[];
+            keepQuery?: boolean;
             until?: string;
             url: string;
         };

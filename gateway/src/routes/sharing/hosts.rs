@@ -2,15 +2,21 @@
 
 use api::sharing::{self as shown, ReportInput, ReportedStatus};
 use document::sharing::{Check, Evidence, Host, Sighting};
-use document::site::page_of;
+use document::site::{page_of, query_of};
+use http::HeaderName;
 use model::date::format_date;
+use model::format::Format;
 use model::sharing::MAX_HOLDER_BYTES;
 
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 
-/// Longest URL without its query, and longest selector, in bytes.
+/// Longest URL that is stored, and longest selector, in bytes.
 const MAX_CHECK_BYTES: usize = 512;
+/// Most names of headers in a check.
+const MAX_HEADERS: usize = 8;
+/// Longest name of a header, in bytes.
+const MAX_HEADER_BYTES: usize = 64;
 /// Longest cause, in bytes.
 const MAX_CAUSE_BYTES: usize = 32;
 
@@ -40,10 +46,33 @@ fn page(url: &str) -> Result<(String, String), ApiError> {
 }
 
 /// A check, and the host that it is for.
-pub(super) fn check(check: &shown::Check) -> Result<(String, Check), ApiError> {
-    let (host, url) = page(&check.url)?;
-    let until = bounded(check.until.as_deref(), "until", MAX_CHECK_BYTES)?;
-    Ok((host, Check { url, until }))
+pub(super) fn check(call: &Call, check: &shown::Check) -> Result<(String, Check), ApiError> {
+    let (host, mut url) = page(&check.url)?;
+    if check.keep_query {
+        url.push_str(&query_of(&check.url));
+    }
+    let mut stored = Check {
+        url: bounded(Some(&url), "url", MAX_CHECK_BYTES)?,
+        until: bounded(check.until.as_deref(), "until", MAX_CHECK_BYTES)?,
+        headers: header_names(&check.headers)?,
+    };
+    // An older server ignores them too.
+    if call.app.tenancy.format() < Format::CHECK_HEADERS {
+        stored.headers.clear();
+    }
+    Ok((host, stored))
+}
+
+fn header_names(given: &[String]) -> Result<Vec<String>, ApiError> {
+    let is_valid =
+        |name: &String| name.len() <= MAX_HEADER_BYTES && HeaderName::try_from(name).is_ok();
+    if given.len() > MAX_HEADERS || !given.iter().all(is_valid) {
+        let text = format!(
+            "`headers` is invalid: give at most {MAX_HEADERS} names of up to {MAX_HEADER_BYTES} bytes, without values"
+        );
+        return Err(ApiError::new(Code::InvalidRequest, text));
+    }
+    Ok(given.iter().map(|name| name.to_ascii_lowercase()).collect())
 }
 
 /// The evidence of a report. `None` while some leader may not know it.
@@ -102,7 +131,9 @@ pub(super) fn shown_host(host: Host) -> shown::SiteHost {
     shown::SiteHost {
         host: unless_empty(host.name),
         check: host.check.map(|check| shown::Check {
+            keep_query: check.url.contains(['?', '#']),
             url: check.url,
+            headers: check.headers,
             until: unless_empty(check.until),
         }),
         worked: host

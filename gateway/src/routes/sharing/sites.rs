@@ -43,7 +43,7 @@ pub(in crate::routes) async fn configure(mut call: Call) -> Result<Response, Api
         steady,
         check,
     } = input::body(&mut call).await?;
-    let check = check.as_ref().map(hosts::check).transpose()?;
+    let check = check.map(|check| hosts::check(&call, &check)).transpose()?;
     let added = AddedSettings {
         rotating,
         steady,

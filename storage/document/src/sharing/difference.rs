@@ -45,6 +45,8 @@ pub(super) struct Difference {
     pub(super) changes_content: bool,
     /// Whether a member, or its credentials, would be removed.
     pub(super) removes: bool,
+    /// Whether the members stay without a new credential, although the save could improve their health.
+    pub(super) gains_nothing: bool,
     /// The failing hosts for which the save has no clear new login.
     pub(super) still_failing: BTreeMap<String, Remainder>,
 }

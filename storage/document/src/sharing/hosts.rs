@@ -15,13 +15,15 @@ const MAX_HOSTS: usize = 32;
 /// How a client tells whether a login works.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Check {
-    /// A page that the login opens, without query and fragment.
+    /// A page that the login opens.
     pub url: String,
     /// A selector that this page has only while it is logged in. It may be empty.
     pub until: String,
+    /// The names of the headers with which a gate in front of the site has let a client in. Since format 17.
+    pub headers: Vec<String>,
 }
 
-tagged_fields!(Check {} optional { 1: url, 2: until });
+tagged_fields!(Check {} optional { 1: url, 2: until, 3: headers });
 
 /// What a report says beside its status. Each text may be empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

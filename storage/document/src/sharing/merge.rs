@@ -8,6 +8,7 @@ use primitives::sharing::SharingRefusal;
 
 use super::difference::{Difference, Member};
 use super::entry::{Details, Entry, Report, SOON};
+use super::gains::Gains;
 use super::renewal::Renewal;
 use super::restoration::Restoration;
 use super::table::SiteTable;
@@ -62,6 +63,8 @@ pub(super) struct Merge<'a> {
     /// See [`SiteTable::altered_good_sites`].
     pub(super) altered: BTreeSet<String>,
     pub(super) renewal: Renewal,
+    /// Set if the save could improve a site's health.
+    pub(super) gains: Option<Gains>,
     pub(super) outcome: Outcome,
 }
 
@@ -80,6 +83,7 @@ impl Merge<'_> {
             stored: Vec::new(),
             altered: BTreeSet::new(),
             renewal: Renewal::default(),
+            gains: None,
             outcome: Outcome::default(),
         }
     }
@@ -95,6 +99,11 @@ impl Merge<'_> {
             difference.stored.refresh_tokens = refresh_tokens(members, &self.stored);
             difference.offered.refresh_tokens = refresh_tokens(members, offered);
             difference.still_failing = self.renewal.still_failing(members, &difference);
+        }
+        if let Some(gains) = &self.gains {
+            let stays =
+                difference.stored.credentials.is_some() && difference.offered.content.is_some();
+            difference.gains_nothing = stays && !self.is_new_login() && !gains.include_any(members);
         }
         let verdict = match self.restoration {
             Some(restoration) => self.decide_rollback(restoration, members, &difference),
@@ -348,6 +357,9 @@ impl Merge<'_> {
         {
             login.ends = entry.login.ends;
         }
+        if difference.gains_nothing && login.content.is_some() {
+            login.ends = entry.end_after_loss(&login, self.at.now);
+        }
         if !self.is_clean && (verdict == Verdict::Replace || difference.changes_login()) {
             let lacks_answer = entry.unsaved() > 0;
             if let Some(details) = &mut entry.details {
@@ -403,7 +415,7 @@ impl Merge<'_> {
         let stays_out =
             (logs_out || is_logged_out) && details.report.is_some_and(|report| !report.is_ok);
         // A site also rotates the cookies of a guest.
-        if !stays_out && !self.is_rotation() {
+        if !stays_out && !difference.gains_nothing && !self.is_rotation() {
             for host in &mut details.hosts {
                 host.renew(difference.still_failing.get(&host.name).copied());
             }

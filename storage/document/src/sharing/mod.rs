@@ -8,7 +8,7 @@
 //! | `save`, `difference`, `merge` | a write of the document; the comparison and the decision for one site or group |
 //! | `change`, `settings` | reports and the steps of a refresh; patterns, groups and cookie names |
 //! | `hosts` | the check of each host, and when the login last worked and failed there |
-//! | `renewal` | which failing hosts a new login is for |
+//! | `gains`, `renewal` | whether a save has a new login; which failing hosts it is for |
 //! | `answers` | the stored answers to refresh requests |
 //! | `marks` | the last good state of each site, and its last refresh |
 //! | `restoration`, `rollback` | the document of a rollback; its rules and its report |
@@ -22,6 +22,7 @@ mod change;
 mod codec;
 mod difference;
 mod entry;
+mod gains;
 mod health;
 mod history;
 mod hosts;

@@ -5,6 +5,7 @@ use primitives::sharing::SharingRefusal;
 
 use super::difference::Member;
 use super::entry::{Entry, Good, Login};
+use super::gains::Gains;
 use super::merge::{Merge, Outcome};
 use super::renewal::Renewal;
 use super::table::{Coverage, MAX_SITES, SiteTable};
@@ -65,6 +66,7 @@ impl SiteTable {
             if coverage != Coverage::All || self.coverage != Coverage::All {
                 self.note_unseen_change(coverage, &mut merge);
             }
+            merge.gains = Gains::of(self, stored, &saved.sections, &digests, at.now)?;
             self.settle(&digests, &mut merge)?;
             if !is_clean && !merge.stored.is_empty() {
                 warnings.extend(self.interruption_warning(&SaveBySite::default(), &at));
@@ -126,6 +128,7 @@ impl SiteTable {
             .iter()
             .any(|field| saved.sections.text(*field).is_some());
         if has_login {
+            merge.gains = Gains::of(self, stored, &saved.sections, &digests, merge.at.now)?;
             self.settle(&digests, merge)?;
             before.warn_of_missing_sites(by_site, &digests, warnings);
             warnings.extend(self.interruption_warning(by_site, &merge.at));

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use url::Url;
+use url::{Position, Url};
 
 use super::tally::{Seed, hash};
 use crate::forms::{MAX_HOST, canonical_host};
@@ -29,6 +29,14 @@ pub fn page_of(address: &str) -> Option<(String, String)> {
         .filter(|_| matches!(url.scheme(), "http" | "https"))?;
     let path = url.path().split(';').next()?;
     Some((host.to_owned(), url.origin().ascii_serialization() + path))
+}
+
+/// What a URL has after its path, as a browser spells it: the query with its `?`, and the fragment with its `#`.
+#[must_use]
+pub fn query_of(address: &str) -> String {
+    Url::parse(address)
+        .map(|url| url[Position::AfterPath..].to_owned())
+        .unwrap_or_default()
 }
 
 /// The site of a result of [`host_of`].

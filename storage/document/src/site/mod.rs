@@ -12,6 +12,7 @@
 //! | `json` | lists, strings and hashes of stored JSON |
 //! | `splice` | combines the sites of two documents |
 //! | `entries`, `changes` | the entries of a login by name, and those in which two documents differ |
+//! | `gains` | the sites that have got a credential |
 //!
 //! Sessions store the hashes, so a change of what counts makes each site look changed once. The hashes detect changes;
 //! they do not resist a writer that looks for a collision.
@@ -23,6 +24,7 @@ mod changes;
 mod cookies;
 mod databases;
 mod entries;
+mod gains;
 mod host;
 mod json;
 mod notes;
@@ -50,7 +52,8 @@ pub(crate) use by_host::{HostDigests, digests_by_host};
 pub use changes::{Changes, Difference, EntryChange, changes};
 pub(crate) use cookies::{CookieFields, CookieTallies};
 pub use entries::EntryKind;
-pub use host::{page_of, site_of};
+pub(crate) use gains::sites_with_new_credentials;
+pub use host::{page_of, query_of, site_of};
 pub use splice::splice;
 pub(crate) use splice::{Siteless, splice_with};
 pub(crate) use storage::read_origins;

@@ -272,3 +272,31 @@ async fn checks_and_evidence_lose_their_secrets_and_an_inference_marks_nothing_a
         .await
         .assert_error(400, "invalid_request");
 }
+
+#[tokio::test]
+async fn a_check_keeps_its_query_on_request_and_the_names_of_its_headers() {
+    let (owner, _) = Agent::start().await;
+    let url = "https://ada:secret@shop.test/index.php?route=my account#/orders";
+    let check = json!({"url": url, "keepQuery": true, "headers": ["X-Gate"]});
+    let reply = owner
+        .send(
+            "PATCH @shop/sites",
+            json!({"site": "shop.test", "check": check}),
+        )
+        .await
+        .with_status(200);
+    let stored = "https://shop.test/index.php?route=my%20account#/orders";
+    assert_eq!(
+        reply.shop()["hosts"][0]["check"],
+        json!({"url": stored, "keepQuery": true, "headers": ["x-gate"]})
+    );
+
+    let with_value = json!({"url": url, "headers": ["X-Gate: secret"]});
+    owner
+        .send(
+            "PATCH @shop/sites",
+            json!({"site": "shop.test", "check": with_value}),
+        )
+        .await
+        .assert_error(400, "invalid_request");
+}

@@ -109,3 +109,60 @@ fn a_saved_logout_needs_a_login_until_credentials_return_or_the_site_is_removed(
         assert_eq!(session.status(A).health, Health::Unknown);
     }
 }
+
+#[test]
+fn the_loss_of_a_credential_makes_no_end_known_until_a_new_one_comes() {
+    let mut session = Session::with("a=1 name.a=ada@900000");
+    for logged_out in ["name.a=ada@900000 a~dark", "name.a=ada@900000 a~light"] {
+        session.put(logged_out);
+        assert_eq!(session.status(A).health, Health::Unknown);
+        assert_eq!(session.status(A).ends, None);
+    }
+    session.put("a=2@900000 name.a=ada@900000");
+    assert_eq!(session.status(A).health, Health::Ok);
+
+    let mut session = Session::with("a=1@900000 flash.a=1");
+    session.put("a=1@900000");
+    session.report(A, true, 2).unwrap();
+    session.put("a=1@900000 a~dark");
+    assert!(session.status(A).ends.is_some());
+
+    let mut session = Session::with("a=1");
+    session.put("a=1@900000");
+    assert_eq!(session.status(A).health, Health::Ok);
+}
+
+#[test]
+fn the_loss_of_a_credential_ends_no_alarm() {
+    let mut session = Session::with("a=1@900000 name.a=ada@900000");
+    session.report(A, false, 1).unwrap();
+    session.put("name.a=ada@900000 a~dark");
+    assert_eq!(session.status(A).health, Health::NeedsLogin);
+    session.put("a=2@900000 name.a=ada@900000");
+    assert_eq!(session.status(A).health, Health::Ok);
+
+    let mut session = Session::with("a=1@60");
+    session.elapsed = 61;
+    session.put("a~dark");
+    assert_eq!(session.status(A).health, Health::NeedsLogin);
+}
+
+#[test]
+fn a_new_token_in_storage_ends_an_alarm_although_a_cookie_has_gone() {
+    let with_storage = |name: &str| {
+        let origin = format!(
+            r#"{{"origin":"https://{A}","localStorage":[{{"name":"{name}","value":"abcdefgh"}}]}}"#
+        );
+        let cookies = body("name.a=ada");
+        format!(
+            r#"{},"origins":[{origin}]}}"#,
+            cookies.trim_end_matches('}')
+        )
+    };
+    for (name, health) in [("theme", Health::NeedsLogin), ("token", Health::Unknown)] {
+        let mut session = Session::with("a=1 name.a=ada");
+        session.report(A, false, 1).unwrap();
+        session.write(with_storage(name), None).unwrap();
+        assert_eq!(session.status(A).health, health);
+    }
+}

@@ -283,6 +283,7 @@ fn many_hosts_push_out_neither_a_failure_nor_a_selector() {
     let check = Check {
         url: format!("https://{LIVE}/"),
         until: "#out".to_owned(),
+        ..Check::default()
     };
     let added = Added(AddedSettings {
         check: Some((LIVE.to_owned(), check.clone())),
