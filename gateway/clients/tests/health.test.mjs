@@ -115,11 +115,16 @@ test('an outage, one refused page and other password forms raise no alarm', RARE
 });
 
 test('a form alone ends ok, and a wrong alarm stops no agent and corrects itself', RARE, async (t) => {
-  const { warnings, visit, health } = await loggedIn(t);
-  await visit('/connect-database');
-  assert.equal(await health(), 'unknown');
-  await visit('/staff');
+  const { sessions, warnings, visit, health } = await loggedIn(t);
+  for (const path of ['/connect-database', '/staff']) {
+    await visit(path);
+    assert.equal(await health(), 'unknown');
+  }
+  const session = sessions.get('app');
+  sessions.clear();
+  await visit('/home');
   assert.equal(await health(), 'needs_login');
+  sessions.set('app', session);
   assert.equal(await visit('/home', { then: check }), true);
   assert.match(warnings.at(-1), /needs a login: the site asked for a password/);
   assert.equal(await health(), 'ok');

@@ -170,7 +170,8 @@ export class PSP {
     const query = await this.#sharing.queryOf(name, options);
     const format = isData ? named : 'playwright';
     const saved = await put(this.#transport, { name, query, body }, { ...options, format });
-    const warnings = this.#warn(name, [...lost, ...saved.warnings]);
+    const bound = await this.#sharing.doubtBound(name, body, saved.etag);
+    const warnings = this.#warn(name, [...lost, ...bound, ...saved.warnings]);
     if (!patch) return { ...saved, warnings };
     const updated = await catalog.updateSaved(this.#transport, name, patch, saved.etag);
     return { ...saved, etag: updated.etag, warnings: [...warnings, ...this.#warn(name, updated.warnings)] };

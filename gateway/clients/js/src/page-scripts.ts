@@ -237,6 +237,14 @@ export const WRITE_ORIGIN = `async (stored) => {
   }
 }`;
 
+/** The names of what a frame has stored. Advertisements fill sessionStorage too, so only those of tokens count there. */
+export const LIST_STORAGE = `async () => ({
+  origin: location.origin,
+  localStorage: Object.keys(localStorage).filter((name) => !name.startsWith('psp-edge:')),
+  sessionStorage: Object.keys(sessionStorage).filter((name) => /token|auth|oidc|msal|jwt/i.test(name)),
+  indexedDB: (await indexedDB.databases()).map(({ name }) => name),
+})`;
+
 /** An expression that calls a script. The argument is parsed, because a literal would lose a member `__proto__`. */
 export function callOf(script: string, argument: unknown = null): string {
   return `(${script})(JSON.parse(${JSON.stringify(JSON.stringify(argument))}))`;

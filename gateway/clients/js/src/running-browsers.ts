@@ -3,6 +3,7 @@
 import { withTarget } from './attach.js';
 import { originOf, readStorage } from './browser.js';
 import { PSPError, invalid } from './errors.js';
+import { lostInFrames } from './frames.js';
 import { besideOthers, leavesOthers, readIdentity } from './identity.js';
 import { applyAndCheck } from './leftovers.js';
 import { lostOnCapture } from './losses.js';
@@ -56,7 +57,8 @@ export class RunningBrowsers {
         leavesOthers(own, stored, options.sites) ? besideOthers(own, stored) : { state: own, warnings: [] };
       this.#remember(name, state);
       const body = JSON.stringify(state);
-      const lost = [...lostOnCapture(body, target.version), ...read.warnings, ...warnings];
+      const framed = await lostInFrames(target.context, state);
+      const lost = [...lostOnCapture(body, target.version), ...framed, ...read.warnings, ...warnings];
       return { body, lost };
     });
   }

@@ -30,7 +30,8 @@ async function run(psp, job, result) {
   const callback = async (context) =>
     job.task === 'login' ? logIn(await context.newPage(), job) : work(await context.newPage(), job, result);
   if (job.file) return withFile(job, callback);
-  if (job.task === 'work') return psp.use(job.name, browser, {}, callback);
+  const options = job.headers ? { context: { extraHTTPHeaders: job.headers } } : {};
+  if (job.task === 'work') return psp.use(job.name, browser, options, callback);
   if (job.task === 'login-and-work') {
     return psp.use(job.name, browser, { url: job.url, login: (page) => logIn(page, job) }, callback);
   }

@@ -100,7 +100,8 @@ def context_for(psp, browser, job):
     if "file" in job:
         return with_file(browser, job)
     if job["task"] == "work":
-        return psp.use(job["name"], browser)
+        options = {"context": {"extra_http_headers": job["headers"]}} if "headers" in job else {}
+        return psp.use(job["name"], browser, **options)
     if job["task"] == "login-and-work":
         return psp.use(job["name"], browser, url=job["url"], login=lambda page: log_in(page, job))
     return saving(psp, browser, job["name"])

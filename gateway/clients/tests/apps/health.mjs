@@ -1,5 +1,6 @@
-// Shows the health of each application's login, without options: during an outage, after the server has ended the
-// session, and while `psp-edge check` keeps it alive. All applications run at once, so that they share the waits.
+// Shows the health of each application's login, without options: during an outage, behind a gate, after the server has
+// ended the session, and while `psp-edge check` keeps it alive. All applications run at once, so that they share the
+// waits. Those that have translations are in German.
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -16,10 +17,20 @@ const OUTAGE_SECONDS = 60;
 /** The long time outlasts the outage. The short one is three times that of a round of `check`. */
 const IDLE_SECONDS = { long: 1_200, short: 60 };
 const IDLE_LIFETIMES = 5;
+const BASIC = `Basic ${btoa('qa:gate')}`;
+/** The header that each gate needs, its refusal, and the options of `psp-edge check` that get through. */
+const GATES = {
+  basic: {
+    headers: { authorization: BASIC },
+    refusal: [401, { 'WWW-Authenticate': 'Basic realm="staging"' }],
+    context: { httpCredentials: { username: 'qa', password: 'gate' } },
+  },
+  header: { headers: { 'x-gate': 'open' }, refusal: [401], context: { extraHTTPHeaders: { 'x-gate': 'open' } } },
+};
 /** One of ten applications may be `unknown` after its session has ended. None may be `ok`. */
 const MAX_DOUBTS = 1;
 
-const [parts, packages] = [chosen('PARTS', ['outage', 'logout', 'idle']), chosen('PACKAGES', PACKAGES)];
+const [parts, packages] = [chosen('PARTS', ['outage', 'gate', 'logout', 'guests', 'idle']), chosen('PACKAGES', PACKAGES)];
 const apps = (await chosenApps()).filter((app) => app.isPortable && app.endsSessions);
 const cluster = await startCluster(1);
 const { PSP_ENDPOINT: endpoint, PSP_API_KEY: apiKey } = cluster.env;
@@ -34,14 +45,22 @@ class Login {
     this.name = `${app.name}.${packageName}.${purpose}`;
   }
 
-  async run(task) {
-    const job = { url: this.site.url, steps: this.app.steps, endpoint, name: this.name, task };
+  async run(task, headers) {
+    const job = { url: this.site.url, steps: this.app.steps, endpoint, name: this.name, task, headers };
     this.result = await agents.get(this.packageName).run({ ...job, visits: 1, seconds: 0, pause: 0 });
     return !this.result.error;
   }
 
-  async must(task) {
-    if (!(await this.run(task))) throw new Error(remarksOf(this.name, this.result).join('\n'));
+  /** Stores the page of a visit, and the selector that the steps of the login wait for. */
+  async storeSelector() {
+    const { visit, login } = this.app.steps;
+    const url = this.site.url + visit[0].goto.replace('$CHOICE', '');
+    const output = await command('check', this.name, '--url', url, '--until', login.at(-1).wait).output;
+    if (!output.includes(' works at ')) throw new Error(output);
+  }
+
+  async must(task, headers) {
+    if (!(await this.run(task, headers))) throw new Error(remarksOf(this.name, this.result).join('\n'));
   }
 
   /** Whether any site has an alarm or a doubt. */
@@ -58,13 +77,14 @@ class Login {
     for (const remark of remarksOf('the agent', this.result)) console.log(remark.replace(/^/gm, '       '));
   }
 
-  async expectEnded() {
+  /** `maxDoubts` is for all applications together. */
+  async expectEnded(maxDoubts = MAX_DOUBTS) {
     const works = await this.run('work');
     const isListed = (await psp.list({ health: 'needs_login' })).some(({ name }) => name === this.name);
     const [why] = (await command('why', this.name).output).split('\n');
     const isDoubt = !isListed && (await this.isAlarmed());
     const doubts = [...rows.values()].filter((row) => row[this.column] === 'doubt').length;
-    this.note(!works && (isListed || (isDoubt && doubts < MAX_DOUBTS)), works ? 'the session has not ended' : why);
+    this.note(!works && (isListed || (isDoubt && doubts < maxDoubts)), works ? 'the session has not ended' : why);
     if (isDoubt) rows.get(this.app)[this.column] = 'doubt';
   }
 }
@@ -103,13 +123,51 @@ async function outage(running) {
   });
 }
 
-async function logout(running) {
-  const logins = loginsFor(running, 'logout');
-  await each(logins, (login) => login.must('login'));
+/** A header of the agents' own would make the sign-on of the other applications fail their CORS rules. */
+async function gate(running) {
+  const gated = running.filter(({ app }) => app.isTranslated);
+  for (const [kind, { headers, refusal, context }] of Object.entries(GATES)) {
+    const logins = loginsFor(gated, `${kind}-gate`);
+    await each(logins, (login) => login.must('login'));
+    const isAdmitted = (request) => Object.entries(headers).every(([name, value]) => request.headers[name] === value);
+    for (const { site } of gated) site.gate = (request, response) => !isAdmitted(request) && response.writeHead(...refusal).end();
+    await each(logins, (login) => login.must('work', headers).then(() => login.run('work')));
+    const names = logins.map(({ name }) => name);
+    const refused = await command('check', ...names).output;
+    const alarmed = await Promise.all(logins.map((login) => login.isAlarmed()));
+    const admitted = await command('check', ...names, '--context', JSON.stringify(context)).output;
+    for (const [index, login] of logins.entries()) {
+      const isChecked = refused.includes(`${login.name} was not checked`) && admitted.includes(`${login.name} works`);
+      login.note(isChecked && !alarmed[index], isChecked ? `${alarmed[index] ? 'an' : 'no'} alarm` : refused + admitted);
+    }
+    for (const { site } of gated) site.gate = undefined;
+  }
+}
+
+/** Ends the sessions of logins without a stored page, and of some with a selector. Those must leave no doubt. */
+async function endSessions(running, plain, withSelector, maxDoubts) {
+  await each([...plain, ...withSelector], (login) => login.must('login'));
+  await each(withSelector, (login) => login.storeSelector());
   for (const { site } of running) await site.logOut();
   // An access token works until it expires.
-  await sleep(Math.max(...apps.map(({ lifetime }) => lifetime)) * 1000);
-  await each(logins, (login) => login.expectEnded());
+  await sleep(Math.max(...running.map(({ app }) => app.lifetime)) * 1000);
+  await each(plain, (login) => login.expectEnded(maxDoubts));
+  await each(withSelector, (login) => login.expectEnded(0));
+}
+
+function logout(running) {
+  return endSessions(running, loginsFor(running, 'logout'), loginsFor(running, 'selector'), MAX_DOUBTS);
+}
+
+/** A site that guests can read refuses nothing, so without a selector it may leave a doubt. */
+async function guests(running) {
+  await each(loginsFor(running, 'public'), async (login) => {
+    await login.must('login');
+    await login.must('work');
+    const output = await command('check', login.name).output;
+    login.note(output.includes(' works at ') && !(await login.isAlarmed()), output.trim());
+  });
+  await endSessions(running, loginsFor(running, 'public-logout'), loginsFor(running, 'public-selector'), Infinity);
 }
 
 /** The logins that `check` leaves out show that the others would have ended without it. */
@@ -129,11 +187,11 @@ async function idle(running) {
   await each(left, (login) => login.expectEnded());
 }
 
-async function withSites(wanted, idleSeconds, tests) {
+async function withSites(wanted, settings, tests) {
   const [running, due] = [[], tests.filter(({ name }) => parts.includes(name))];
   if (due.length === 0 || wanted.length === 0) return;
   try {
-    for (const app of wanted) running.push({ app, site: await Site.start(app, idleSeconds) });
+    for (const app of wanted) running.push({ app, site: await Site.start(app, { language: 'de', ...settings }) });
     for (const test of due) await test(running);
   } finally {
     for (const { site } of running) await site.stop();
@@ -141,11 +199,16 @@ async function withSites(wanted, idleSeconds, tests) {
 }
 
 try {
-  await withSites(apps, IDLE_SECONDS.long, [outage, logout]);
-  await withSites(apps.filter((app) => app.slides), IDLE_SECONDS.short, [idle]);
+  await withSites(apps, { idleSeconds: IDLE_SECONDS.long }, [outage, gate, logout]);
+  await withSites(apps.filter((app) => app.admitsGuests), { isPublic: true }, [guests]);
+  await withSites(apps.filter((app) => app.slides), { idleSeconds: IDLE_SECONDS.short }, [idle]);
 } finally {
   await Promise.all([...agents.values()].map((agent) => agent.stop()));
   await cluster.stop();
 }
 const columns = [...new Set([...rows.values()].flatMap(Object.keys))].sort();
-printTable([['app', ...columns], ...[...rows].map(([app, row]) => [app.name, ...columns.map((it) => row[it] ?? '-')])]);
+for (const packageName of packages) {
+  const own = columns.filter((column) => column.startsWith(packageName));
+  const cellsOf = ([app, row]) => [app.name, ...own.map((column) => row[column] ?? '-')];
+  printTable([[packageName, ...own.map((column) => column.split(' ')[1])], ...[...rows].map(cellsOf)]);
+}

@@ -69,7 +69,7 @@ try {
   const tls = makeCertificates(service.folder, 'DNS:localhost');
   worker = await startWorker(service, { args: [...LOCAL_SITES, '--ca', join(service.folder, 'ca.pem')] });
   for (const app of apps.flatMap((it) => Array(countIn('RUNS', 1)).fill(it))) {
-    const site = await Site.start(app, undefined, OVER_HTTPS.includes(app.name) ? tls : undefined);
+    const site = await Site.start(app, OVER_HTTPS.includes(app.name) ? { tls } : {});
     const [began, printed] = [performance.now(), worker.output().length];
     const faults = await share(service, app, site).catch((error) => [error.stack]);
     const summary = `${site.counts().writes.length} writes (${Math.round((performance.now() - began) / 1000)} s)`;

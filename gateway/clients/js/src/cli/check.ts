@@ -1,21 +1,23 @@
 // `psp-edge check`: visits logins as an agent does. That lets them refresh, and keeps idle sessions alive.
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Browser } from 'playwright-core';
-import { masked } from '../debug.js';
+import type { Browser, BrowserContextOptions } from 'playwright-core';
 import { hasCode, invalid } from '../errors.js';
 import { checkCanShare, newest } from '../playwright.js';
 import { PROGRAM } from '../program.js';
 import { type Connection, SessionApi, type Sites, processName } from '../sharing/api.js';
-import { type Check, causeOf } from '../sharing/explain.js';
+import type { Check } from '../sharing/explain.js';
 import type { Finding } from '../sharing/health.js';
 import { Sharing } from '../sharing/index.js';
 import { settingsOf } from '../sharing/options.js';
+import { isSamePage, secretNamesIn, withoutSecrets } from '../sharing/pages.js';
 import { PlaywrightAdapter } from '../sharing/playwright/adapter.js';
-import { fixFor, redacted } from '../sharing/reasons.js';
+import { hostOf } from '../sharing/states.js';
 import { ignore } from '../tabs.js';
 import { Transport } from '../transport.js';
+import { type Result, resultOf } from './check-results.js';
 import { type Started, launchOptions, startPrivate } from './chromium.js';
+import { contextOptionsIn, credentialsIn } from './context-options.js';
 import { exitCodeOf } from './exit-codes.js';
 import { oneLine } from './files/output.js';
 import { throwWithSimilar } from './files/similar.js';
@@ -28,8 +30,12 @@ const STEP_TIMEOUT_MS = 60_000;
 /** Longer than other agents' turns. A lock that lasts longer belongs to an agent that uses the login alone. */
 const LOCK_WAIT_SECONDS = 5;
 const EXIT = { fine: 0, loggedOut: 1, noPage: 2, siteDown: 4, cancelled: 130 };
-const EXIT_BY_OUTCOME = {
-  ok: EXIT.fine, visited: EXIT.fine, skipped: EXIT.fine, needs_login: EXIT.loggedOut, no_page: EXIT.noPage,
+const EXIT_BY_OUTCOME: Record<Result[0], number> = {
+  ok: EXIT.fine,
+  visited: EXIT.fine,
+  skipped: EXIT.fine,
+  needs_login: EXIT.loggedOut,
+  no_page: EXIT.noPage,
   site_down: EXIT.siteDown,
 };
 
@@ -39,32 +45,13 @@ export interface CheckOptions {
   every?: number;
   url?: string;
   until?: string;
+  /** JSON, or the path of a file. */
+  context?: string;
   browser?: string;
 }
 
-/** What a visit has shown. The text follows the login's name. */
-export type Result = [outcome: keyof typeof EXIT_BY_OUTCOME, text: string];
-
-function resultOf(name: string, { url }: Check, finding: Finding | undefined): Result {
-  const at = `at ${masked(url)}`;
-  if (!finding) return ['needs_login', `has nothing for the site ${at}. ${fixFor(name, url)}`];
-  const { verdict, visit: { last: { hasOutage, status = 0, sight, refusal } } } = finding;
-  if (verdict?.status === 'ok') return ['ok', `works ${at}.`];
-  if (verdict) {
-    const state = verdict.status === 'needs_login' ? 'needs a login' : 'may be logged out';
-    return ['needs_login', `${state}: ${causeOf(verdict)} ${at}. ${fixFor(name, url)}`];
-  }
-  if (hasOutage || status > 401 || !sight) {
-    const what = status >= 400 ? `responded with status ${status}` : 'is down or unreachable';
-    return ['site_down', `was not checked: the site ${what} ${at}. Its health stays as it was.`];
-  }
-  if (refusal ?? sight.hasSignIn) {
-    return ['needs_login', `seems logged out ${at}. Its health stays as it was. ${fixFor(name, url)}`];
-  }
-  const advice = 'To confirm it, name a page and a sign of the login once: ' +
-    `\`${PROGRAM} check ${name} --url URL --until "text=Sign out"\`.`;
-  return ['visited', `was visited ${at}, with no sign of a logout. ${advice}`];
-}
+/** Those options as they are used. */
+type Wishes = Omit<CheckOptions, 'context'> & { context?: BrowserContextOptions };
 
 /** Visits logins. It starts its browser only when a login needs a visit. */
 export class Checker {
@@ -77,31 +64,40 @@ export class Checker {
   readonly #psp = connect();
   #browser?: Promise<Browser>;
 
-  constructor(readonly options: CheckOptions, private readonly start: () => Promise<Started>) {}
+  constructor(
+    readonly options: Wishes,
+    private readonly start: () => Promise<Started>,
+  ) {}
 
   /** Visits each login once, and returns the exit codes. */
   async round(names: string[], signal: AbortSignal): Promise<number[]> {
     const patterns = names.length > 0 ? names : ['*'];
     const listed = patterns.some((it) => it.endsWith('*')) ? await this.#psp.list() : [];
     const stored = listed.flatMap(({ name, expired }) => (name && !expired ? name : [])).sort();
-    const waiting = [...new Set(patterns.flatMap((pattern) => {
-      const found = pattern.endsWith('*') ? stored.filter((it) => it.startsWith(pattern.slice(0, -1))) : [pattern];
-      if (found.length === 0 && pattern !== '*') throw invalid(`No login matches "${pattern}".`);
-      return found;
-    }))];
+    const waiting = [
+      ...new Set(
+        patterns.flatMap((pattern) => {
+          const found = pattern.endsWith('*') ? stored.filter((it) => it.startsWith(pattern.slice(0, -1))) : [pattern];
+          if (found.length === 0 && pattern !== '*') throw invalid(`No login matches "${pattern}".`);
+          return found;
+        }),
+      ),
+    ];
     if (waiting.length === 0) say('No login is stored.');
     const codes: number[] = [];
-    await Promise.all(Array.from({ length: CONCURRENT_LOGINS }, async () => {
-      for (let name; !signal.aborted && (name = waiting.shift()) !== undefined;) {
-        const results = await this.check(name).then(
-          (found) => found.map(([outcome, text]) => [EXIT_BY_OUTCOME[outcome], text] as const),
-          (error: Error) => [[exitCodeOf(error), `was not checked. ${error.message}`] as const],
-        );
-        const time = this.options.every ? `${new Date().toISOString().slice(0, 19)}Z ` : '';
-        for (const [, text] of results) process.stdout.write(`${oneLine(`${time}${name} ${text}`)}\n`);
-        codes.push(...results.map(([code]) => code));
-      }
-    }));
+    await Promise.all(
+      Array.from({ length: CONCURRENT_LOGINS }, async () => {
+        for (let name; !signal.aborted && (name = waiting.shift()) !== undefined;) {
+          const results = await this.check(name).then(
+            (found) => found.map(([outcome, text]) => [EXIT_BY_OUTCOME[outcome], text] as const),
+            (error: Error) => [[exitCodeOf(error), `was not checked. ${error.message}`] as const],
+          );
+          const time = this.options.every ? `${new Date().toISOString().slice(0, 19)}Z ` : '';
+          for (const [, text] of results) process.stdout.write(`${oneLine(`${time}${name} ${text}`)}\n`);
+          codes.push(...results.map(([code]) => code));
+        }
+      }),
+    );
     return codes;
   }
 
@@ -121,11 +117,28 @@ export class Checker {
   /** The pages of a login. A site that a save has removed on purpose has none. */
   #checksOf(sites: Sites): Check[] {
     const { url, until } = this.options;
-    const stored = sites.names.filter((site) => sites.anyInGroup(site, (it) => it.stored || it.reason !== 'none'))
+    const stored = sites.names
+      .filter((site) => sites.anyInGroup(site, (it) => it.stored || it.reason !== 'none'))
       .flatMap((site) => sites.status(site).hosts.flatMap(({ check }) => check ?? []));
-    if (url !== undefined) return [{ url, until: until ?? stored.find((it) => it.url === redacted(url))?.until }];
+    if (url !== undefined) {
+      const atHost = stored.find((it) => hostOf(it.url) === hostOf(url));
+      const earlier = isSamePage(url, atHost?.url) ? atHost?.until : undefined;
+      return [{ url, until: until ?? earlier, headers: atHost?.headers }];
+    }
     if (until !== undefined && stored.length > 1) throw invalid('It has several pages: choose one with --url.');
     return stored.map((check) => ({ ...check, until: until ?? check.until }));
+  }
+
+  /** Stores the given page, selector or headers, with which a visit has succeeded. */
+  async #store(api: SessionApi, check: Check, { visit }: Finding): Promise<void> {
+    const { url, until, context } = this.options;
+    if ((url ?? until ?? context?.extraHTTPHeaders) === undefined) return;
+    if (check.until && !visit.last.sight?.hasUntil) {
+      throw invalid(`Nothing on the page matches "${check.until}". Use CSS, or put "text=" before words.`);
+    }
+    const sites = await api.storeCheck(visit.site, { ...check, headers: visit.last.headers });
+    const isStored = sites?.status(visit.site).hosts.some((host) => isSamePage(check.url, host.check?.url));
+    if (!isStored) api.warn('The server is too old to store this page with its query. Upgrade it, or choose another.');
   }
 
   async #check(name: string): Promise<Result[]> {
@@ -141,22 +154,16 @@ export class Checker {
     await this.#psp.lock(name, { holder, waitSeconds: LOCK_WAIT_SECONDS }, ignore);
     this.#browser ??= this.start().then(({ browser }) => browser);
     const browser = await this.#browser;
-    const isGiven = (this.options.url ?? this.options.until) !== undefined;
     const visited = await this.#sharing.use(name, {
       settings: { ...settingsOf({}, { hasCheck: false, hasLogin: false, isLent: false }), isVisit: true },
       lock: { holder, waitSeconds: STEP_TIMEOUT_MS / 1000 },
-      adapter: new PlaywrightAdapter(browser, {}, STEP_TIMEOUT_MS),
+      adapter: new PlaywrightAdapter(browser, { context: this.options.context }, STEP_TIMEOUT_MS),
       work: async ({ health }) => {
         const results: Result[] = [];
         for (const check of checks) {
           const finding = await health.probe(check);
           const result = resultOf(name, check, finding);
-          if (isGiven && finding && EXIT_BY_OUTCOME[result[0]] === EXIT.fine) {
-            if (check.until && !finding.visit.last.sight?.hasUntil) {
-              throw invalid(`Nothing on the page matches "${check.until}". Use CSS, or put "text=" before words.`);
-            }
-            await api.storeCheck(finding.visit.site, check);
-          }
+          if (finding && EXIT_BY_OUTCOME[result[0]] === EXIT.fine) await this.#store(api, check, finding);
           results.push(result);
         }
         return results;
@@ -164,11 +171,24 @@ export class Checker {
     });
     // The save can find a logout that the page has not shown, and a visit that proves nothing ends no alarm.
     const after = await api.inspect();
-    const isBroken = after.names.map((site) => after.status(site))
+    const isBroken = after.names
+      .map((site) => after.status(site))
       .some(({ health, reason }) => health === 'needs_login' && reason === 'reported');
     if (!isBroken || visited.some(([outcome]) => outcome === 'needs_login')) return visited;
     return [['needs_login', `needs a login. \`${PROGRAM} why ${name}\` has the cause.`]];
   }
+}
+
+/** The command visits the page as it will be stored, so that it verifies what later visits will see. */
+function wishesOf(options: CheckOptions): Wishes {
+  const context = options.context === undefined ? {} : contextOptionsIn(options.context);
+  if (options.url === undefined) return { ...options, context };
+  const url = parseUrl(options.url);
+  const secrets = secretNamesIn(url).map((name) => JSON.stringify(name));
+  if (secrets.length > 0) {
+    say(`warning: The page is visited and stored without ${secrets.join(', ')} in its query, which may be secret.`);
+  }
+  return { ...options, url: withoutSecrets(url), context: { ...credentialsIn(url), ...context } };
 }
 
 /** Runs the command. With `every`, only a mistake in the first round ends it. */
@@ -177,16 +197,22 @@ export async function check(names: string[], options: CheckOptions): Promise<voi
   if ((options.url ?? options.until) !== undefined && names.length === 0) {
     throw invalid('--url and --until need the name of a login.');
   }
+  if (options.context !== undefined && names.length === 0) {
+    throw invalid('--context needs the name of a login: every site that is visited gets its headers.');
+  }
   checkCanShare();
   const launch = launchOptions({ browser: options.browser, headless: true });
-  const [signal, url] = [interruption(), options.url === undefined ? undefined : parseUrl(options.url)];
-  const checker = new Checker({ ...options, url }, () => startPrivate(launch));
+  const signal = interruption();
+  const checker = new Checker(wishesOf(options), () => startPrivate(launch));
   for (let isFirst = true; !signal.aborted; isFirst = false) {
     const next = performance.now() + (options.every ?? 0) * 1000;
-    const codes = await checker.round(names, signal).catch((error: Error) => {
-      say(`error: ${error.message}`);
-      return [exitCodeOf(error)];
-    }).finally(() => checker.close());
+    const codes = await checker
+      .round(names, signal)
+      .catch((error: Error) => {
+        say(`error: ${error.message}`);
+        return [exitCodeOf(error)];
+      })
+      .finally(() => checker.close());
     const mayPass = codes.length === 0 || codes.some((it) => [EXIT.fine, EXIT.loggedOut, EXIT.siteDown].includes(it));
     if (!options.every || (isFirst && !mayPass)) {
       process.exitCode = signal.aborted ? EXIT.cancelled : codes.filter(Boolean).sort()[0];

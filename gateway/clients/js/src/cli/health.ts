@@ -29,6 +29,7 @@ export function register(program: Command): void {
     .option('--every <time>', 'repeat until stopped, such as every 10m or 6h', between('1s', '7d'))
     .option('--url <url>', 'the page to visit from now on (default: where the login ended, or was first used)')
     .option('--until <selector>', 'what that page shows while it is logged in, such as "text=Sign out"')
+    .option('--context <json>', 'options for a gate in front of the site, such as extraHTTPHeaders: JSON, or its file')
     .option('--browser <path>', 'the browser (default: CHROMIUM, or the installed Chrome, Edge or Chromium)')
     .action(async (names: string[], options: CheckOptions) => (await import('./check.js')).check(names, options));
 

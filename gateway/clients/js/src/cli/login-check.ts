@@ -1,20 +1,16 @@
 // The login's own check: the page at which a person's login has ended, and the selector that has confirmed it.
 
-import { masked } from '../debug.js';
 import { invalid } from '../errors.js';
 import type { SessionApi, Sites } from '../sharing/api.js';
 import { credentialNames } from '../sharing/credentials.js';
 import type { Check } from '../sharing/explain.js';
+import { isRepeatable, withoutSecrets } from '../sharing/pages.js';
 import { isSignInPage } from '../sharing/protocol/requests.js';
-import { redacted } from '../sharing/reasons.js';
 import { hostOf } from '../sharing/states.js';
 import { originOf } from '../tabs.js';
 import { only } from './login-choice.js';
 import type { Found } from './login-window.js';
 import { siteAt, sitesOf } from './sites.js';
-
-/** A check would end the login there. */
-const SIGN_OUT = /(log|sign)[_-]?(out|off)/i;
 
 const bareHost = (url: string) => hostOf(url).replace(/^www\./, '');
 
@@ -38,15 +34,14 @@ export function storedSelector(stored: Sites, url: string): string | undefined {
   return checks.find((it) => checks.length === 1 || bareHost(it.url) === bareHost(url))?.until;
 }
 
-/** The page that a check can open. A path that looks like a secret may be that of a link for logging in. */
+/** The page that a check can open. */
 export function pageOf({ ending, isConfirmed }: Found, start: string): string | undefined {
   const [origin] = originOf(ending?.url ?? '');
   if (!ending || !origin) return undefined;
-  const fits = (url: string) =>
-    !isSignInPage(url) && !SIGN_OUT.test(new URL(url).pathname) && !masked(redacted(url)).includes('*');
-  const last = !ending.isPosted && fits(ending.url) ? redacted(ending.url) : undefined;
+  const fits = (url: string) => URL.canParse(url) && !isSignInPage(url) && isRepeatable(url);
+  const last = !ending.isPosted && fits(ending.url) ? withoutSecrets(ending.url) : undefined;
   if (!isConfirmed) return siteAt(origin) === siteAt(start) ? last : undefined;
-  return last ?? (originOf(start)[0] === origin && fits(start) ? redacted(start) : `${origin}/`);
+  return last ?? (originOf(start)[0] === origin && fits(start) ? withoutSecrets(start) : `${origin}/`);
 }
 
 /** A login that is saved. */

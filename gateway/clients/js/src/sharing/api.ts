@@ -10,6 +10,7 @@ import type { Answer, Request, Transport } from '../transport.js';
 import type { StorageState } from '../types.js';
 import { WHOLE, withoutIgnored } from '../whole.js';
 import type { Check, SiteHost } from './explain.js';
+import { withoutSecrets } from './pages.js';
 import type { SiteAnswer, StoredAnswer } from './protocol/answers.js';
 import { redacted } from './reasons.js';
 import { EMPTY_STATE } from './states.js';
@@ -296,9 +297,9 @@ export class SessionApi {
     return this.#sites({ method: 'PATCH', path: '/sites', json: { site, ...lists } });
   }
 
-  /** Stores the login's own check at a host. It returns nothing if the server is too old for that. */
+  /** Stores the login's own check at a host. An older server drops its query, or stores nothing and returns nothing. */
   storeCheck(site: string, check: Check): Promise<Sites | undefined> {
-    const json = { site, check: { ...check, url: redacted(check.url) } };
+    const json = { site, check: { ...check, url: withoutSecrets(check.url), keepQuery: true } };
     return this.#sites({ method: 'PATCH', path: '/sites', json, isRepeatable: true }).catch((error: unknown) => {
       if (!lacksField(error)) throw error;
       return undefined;

@@ -6,6 +6,7 @@ import { ignore, originOf } from '../tabs.js';
 import type { StorageState } from '../types.js';
 import type { Adapter, Begun, Handle } from './adapter.js';
 import type { Driver } from './driver.js';
+import { addedHeaders } from './gates.js';
 import type { Settings } from './options.js';
 import { endpointOf } from './patterns.js';
 import { purposeOf } from './protocol/requests.js';
@@ -37,6 +38,8 @@ export interface NewLogin {
   framed: StorageState['origins'];
   /** The origins whose servers have received an authorization code. */
   redeemers?: string[];
+  /** The names of the headers that the user has added to its last navigation. */
+  headers?: string[];
   /** Whether a request had a `DPoP` header. */
   usesProofs: boolean;
 }
@@ -51,6 +54,7 @@ export function seenIn(requests: Begun[]): Omit<NewLogin, 'state' | 'framed'> {
     visited: requests.filter(({ isVisit }) => isVisit).map(({ url }) => hostOf(url)),
     requested: [...new Set(requests.filter(({ type }) => type !== 'script').map(({ url }) => endpointOf(url)))],
     redeemers: requests.filter(redeemsCode).map(({ url }) => new URL(url).origin),
+    headers: addedHeaders(requests.findLast(({ isVisit }) => isVisit)?.headers ?? {}),
     usesProofs: requests.some(({ headers }) => 'dpop' in headers),
   };
 }
@@ -62,8 +66,8 @@ export class Callbacks {
 
   constructor(readonly adapter: Adapter, readonly driver: Driver, readonly settings: Settings) {}
 
-  /** Runs `check` in a new tab. `asked` is the first page that the tab was sent to, and `url` where it has ended. */
-  async check(guess = this.#loginPage): Promise<{ isLoggedIn: boolean; asked?: string; url: string }> {
+  /** Runs `check` in a new tab. `asked` is the tab's first navigation, and `url` where it has ended. */
+  async check(guess = this.#loginPage): Promise<{ isLoggedIn: boolean; asked?: Begun; url: string }> {
     const { adapter, driver } = this;
     for (let attempt = 1; ; attempt++) {
       const [restores, tab] = [driver.restores, await adapter.newTab(driver.context)];
@@ -77,7 +81,7 @@ export class Callbacks {
       if (!isLoggedIn && driver.restores !== restores && attempt < MAX_CHECKS) continue;
       if (outcome.status === 'rejected') throw outcome.reason;
       if (!isLoggedIn) driver.warnOfMismatch();
-      return { isLoggedIn, asked: requests.find(({ isVisit }) => isVisit)?.url, url };
+      return { isLoggedIn, asked: requests.find(({ isVisit }) => isVisit), url };
     }
   }
 

@@ -104,6 +104,15 @@ export class Driver {
     await (this.settings.isExisting ? this.#unloadOwn() : this.adapter.close(this.context)).catch(ignore);
   }
 
+  /** The last tab that shows a URL. */
+  async tabAt(url: string): Promise<Handle | undefined> {
+    for (const tab of (await this.adapter.tabsOf(this.context)).toReversed()) {
+      const [shown] = await this.adapter.urlsOf(tab);
+      if (shown === url) return tab;
+    }
+    return undefined;
+  }
+
   begun(request: Begun): void {
     if (request.isVisit && request.context === this.context) {
       this.#userAgent = request.headers['user-agent'];

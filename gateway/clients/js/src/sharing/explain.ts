@@ -6,6 +6,8 @@
 export interface Check {
   url: string;
   until?: string;
+  /** The names of the headers that a gate in front of the site may need. */
+  headers?: string[];
 }
 
 /** A stored report. */
@@ -67,8 +69,10 @@ export const CAUSES = {
   cleared: 'the site cleared its credential',
   login_failed: 'an attempt to log in again failed',
   logout: 'an agent logged out',
+  not_portable: 'it is not portable, because its tokens are bound to a key that cannot be exported (DPoP)',
   password_form: 'the site asked for a password',
   refresh_refused: 'the site refused to refresh its token',
+  sign_in_offer: 'the page offered to sign in',
   sign_in_page: 'the site redirected to its sign-in page',
   unauthorized: 'the site responded with status 401',
 };
@@ -100,8 +104,10 @@ export function causeOf({ cause = '', url }: Pick<Sighting, 'cause' | 'url'>): s
 }
 
 /** An address with only characters that no shell interprets. */
-const shellSafe = (address: string) =>
-  (/^[\w.:/@+-]*$/.test(address) ? address : (/^https?:\/\/[\w.:-]+/.exec(address)?.[0] ?? 'URL'));
+function shellSafe(address: string): string {
+  const page = address.replace(/[?#].*/s, '');
+  return /^[\w.:/@+-]*$/.test(page) ? page : (/^https?:\/\/[\w.:-]+/.exec(page)?.[0] ?? 'URL');
+}
 
 /** The command that logs in again. `login` knows a stored `until`. */
 export function loginCommand({ name, program = 'npx --no psp-edge' }: Omit<LoginFacts, 'sites'>, address: string) {

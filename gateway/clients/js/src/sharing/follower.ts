@@ -17,7 +17,7 @@ import { type Purpose, leavesOrigin, purposeOf } from './protocol/requests.js';
 import type { Plan, Refresh } from './protocol/tokens.js';
 import { isOutage } from './protocol/witness.js';
 import type { Queue } from './queue.js';
-import { ADVICE, REASONS, notSent } from './reasons.js';
+import { NOT_PORTABLE, REASONS, notSent } from './reasons.js';
 import type { Repairs } from './repairs.js';
 import { Rotations, type Served, endsTurns } from './rotations.js';
 import { type Completed, Sender } from './sender.js';
@@ -146,10 +146,10 @@ export class Follower {
   #notePurpose(exchange: Exchange, purpose: Purpose): void {
     const { api, copy, updates } = this.#parts;
     const { request } = exchange;
-    if (request.headers.dpop && !hasPortableKey(copy.base)) api.warn(`${REASONS.notPortable}. ${ADVICE.ownLogin}`);
+    if (request.headers.dpop && !hasPortableKey(copy.base)) api.warn(NOT_PORTABLE);
     if (!purpose.changesUser) return;
     exchange.changesUser = true;
-    updates.witness.changingUser(request, purpose.signsIn);
+    updates.witness.changingUser(request, purpose);
     const urls = [request.url, request.headers.origin ?? request.headers.referer ?? request.url];
     const sites = urls.map((url) => copy.siteOf(hostOf(url)));
     copy.noteSignIn(sites, purpose.isSilent);

@@ -1,25 +1,32 @@
 // Finds out without a `check` whether the login has worked, and tells the cluster. A doubt is settled by a probe: one
-// visit to the login's own page.
+// visit to the login's own page. `protocol/verdicts.ts` makes the decisions.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { debug, masked } from '../debug.js';
 import { hasCode } from '../errors.js';
 import { ignore } from '../tabs.js';
-import { losesLogin } from './credentials.js';
+import type { Handle } from './adapter.js';
+import { credentialsOf } from './credentials.js';
 import { type Check, causeOf } from './explain.js';
 import type { Follower } from './follower.js';
 import type { Parts } from './logins.js';
+import { frontPageOf, isSamePage, pageToLearn, topFolderOf } from './pages.js';
+import { boundOrigins } from './portability.js';
+import { clearedOf } from './protocol/cleared.js';
+import { onlySite } from './protocol/copy.js';
 import { isFollowed } from './protocol/families.js';
 import { isElsewhere, isUnproven, recordOf } from './protocol/hosts.js';
-import { type Background, type Verdict, type Visit, isSamePage, verdictOf } from './protocol/witness.js';
-import { fixFor } from './reasons.js';
+import * as verdicts from './protocol/verdicts.js';
+import type { Background, Verdict } from './protocol/verdicts.js';
+import type { Visit } from './protocol/witness.js';
+import { fixFor, redacted } from './reasons.js';
 import { isFresh } from './reports.js';
-import { cookieKey, isLive } from './states.js';
 
 /** How long a probe's page must have had no request: if it works, if it does not, and if it may render late. */
 const QUIET_MS = { ok: 300, other: 1_500, late: 5_000 };
-const [POLL_MS, MAX_PROBE_MS] = [150, 15_000];
-/** The most probes after one work. */
+const POLL_MS = 150;
+const MAX_PROBE_MS = 15_000;
+/** The most hosts that get a probe after one work. */
 const MAX_PROBES = 3;
 
 /** What an agent has found at one host. */
@@ -28,10 +35,13 @@ export interface Finding {
   verdict?: Verdict;
   /** The page that has shown it. */
   url: string;
+  /** Whether that page has any sign of a logout. */
+  hasSigns?: boolean;
   /** Whether a page has seemed logged out at a host where the login is not known to work. */
   isAbroad?: boolean;
 }
 
+/** The health that one context shows. */
 export class Health {
   readonly #parts: Parts;
   readonly #follower: Follower;
@@ -39,9 +49,11 @@ export class Health {
   #knownFailures: (string | undefined)[] = [];
 
   constructor(parts: Parts, follower: Follower) {
-    [this.#parts, this.#follower] = [parts, follower];
+    this.#parts = parts;
+    this.#follower = follower;
   }
 
+  /** Notes that the work begins. */
   begin(): void {
     const { sites } = this.#parts.copy;
     this.#knownFailures = sites.names.flatMap((site) => sites.status(site).hosts.map(({ failed }) => failed?.time));
@@ -50,169 +62,239 @@ export class Health {
   /** Notes what the tabs show. */
   async look(): Promise<void> {
     const { witness, jar } = this.#parts.updates;
-    await Promise.all([...witness.visits.values()].map(async ({ last }) => {
-      if (last.tab && !last.isProbe) last.sight = (await jar?.sight(last.tab)) ?? last.sight;
-    }));
+    const lookAt = async (visit: Visit) => {
+      const { last } = visit;
+      const sight = last.tab && !last.isProbe ? await jar?.sight(last.tab) : undefined;
+      if (!sight) return;
+      last.sight = sight;
+      await this.#trySelector(visit, sight).catch(ignore);
+    };
+    await Promise.all([...witness.visits.values()].map(lookAt));
+  }
+
+  /** A test can mock any page, so its selectors would prove nothing. */
+  async #trySelector({ host, last }: Visit, sight: verdicts.Sight): Promise<void> {
+    const { copy, driver } = this.#parts;
+    const check = recordOf(copy, host)?.check;
+    const tab = check?.until && !copy.isIsolated ? await driver.tabAt(sight.url) : undefined;
+    if (!check?.until || tab === undefined) return;
+    // The work may have left the page's first view, so a missing selector only calls for a probe.
+    last.sharesUntil = await driver.adapter.shows(tab, check.until);
+    if (last.sharesUntil && isSamePage(last.url, check.url)) sight.hasUntil = true;
   }
 
   /** Judges each visited host, and marks the sites that must not be saved. With `beforeProbe`, it may open tabs. */
   async judge(beforeProbe?: (site: string) => unknown): Promise<Finding[]> {
-    const { copy, witness } = this.#parts.updates;
+    const { copy, settings, updates } = this.#parts;
+    const { witness } = updates;
     await this.look();
-    const visits = [...witness.visits.values()].filter((visit) => !this.#isWorksOwn(visit));
-    const findings = await Promise.all(visits.map((visit) => this.#find(visit)));
-    for (const set of [copy.excused, copy.ended]) set.clear();
-    for (const { visit: { site, last }, isAbroad } of findings) {
-      if (isAbroad || (last.hasOutage && !last.refusal)) copy.excused.add(site);
+    const visits = [...witness.visits.values()].filter((it) => settings.isVisit || !witness.isWorksOwn(it.site, it));
+    const all = await Promise.all(visits.map((visit) => this.#find(visit)));
+    // A request without a secret, as for a passkey, has changed the user unless the page still seems logged out.
+    const isOtherUser = ({ visit, verdict, hasSigns }: Finding) =>
+      !settings.isVisit && visit.userChange === 'named' && !hasSigns && !verdict?.cause;
+    const findings = all.filter((finding) => !isOtherUser(finding));
+    for (const set of [copy.excused, copy.ended, copy.doubted]) set.clear();
+    for (const { visit, isAbroad, verdict } of findings) {
+      const { site, last } = visit;
+      const isKeptOut = last.isGated === true && verdict?.status !== 'ok';
+      if (isAbroad || isKeptOut || (last.hasOutage && !last.refusal)) copy.excused.add(site);
       if (findings.every((it) => it.visit.site !== site || it.isAbroad)) copy.ended.add(site);
     }
-    const unsettled = findings.filter((finding) => beforeProbe && this.#probeFor(finding)).slice(0, MAX_PROBES);
-    for (const finding of unsettled) {
-      const [check, { visit, verdict: doubt }] = [this.#probeFor(finding), finding];
-      const wasSentAway = doubt?.cause !== undefined && visit.last.refusal?.cause === 'sign_in_page';
-      await beforeProbe?.(visit.site);
-      const probed = check && (await this.probe(check));
-      if (!probed) continue;
-      // A page without a verdict may be open to all. If it has lost its signs of the login, the doubt was right.
-      const offersSignIn = probed.visit.last.sight?.hasSignIn && !probed.visit.last.hasOutage;
-      if (probed.verdict || !doubt?.cause || !(offersSignIn || wasSentAway)) {
-        Object.assign(finding, { verdict: undefined }, probed);
-      } else if (offersSignIn && isSamePage(probed.url, recordOf(copy, visit.host)?.worked?.url)) {
-        finding.verdict = { ...doubt, status: 'needs_login' };
-      }
+    if (beforeProbe) {
+      const unsettled = findings.filter((finding) => this.#needsProbe(finding));
+      for (const finding of unsettled.slice(0, MAX_PROBES)) await this.#settle(finding, beforeProbe);
     }
     for (const { visit, verdict } of findings) visit.cause = verdict?.cause;
+
     const sitesWith = (status: string) =>
       findings.flatMap((it) => (it.verdict?.status === status ? it.visit.site : []));
-    for (const site of [...sitesWith('needs_login'), ...(beforeProbe ? [] : sitesWith('unknown'))]) {
-      if (!sitesWith('ok').includes(site)) copy.ended.add(site);
-    }
+    const isUnconfirmed = (site: string) => !sitesWith('ok').includes(site);
+    for (const site of sitesWith('needs_login').filter(isUnconfirmed)) copy.ended.add(site);
+    // A later save, which may probe, decides what becomes of a doubt.
+    for (const site of sitesWith('unknown').filter(isUnconfirmed)) (beforeProbe ? copy.doubted : copy.ended).add(site);
     return findings;
   }
 
-  /** The check that can settle a doubt, or end an inferred failure. */
-  #probeFor({ visit, verdict, isAbroad }: Finding): Check | undefined {
+  #needsProbe({ visit, verdict, hasSigns = false, isAbroad }: Finding): boolean {
     const { copy } = this.#parts;
-    const [{ last, host, site }, url] = [visit, this.#pageOf(visit)];
-    if (last.isProbe || visit.refusedGeneration !== undefined) return undefined;
-    if (isAbroad) {
-      const isShared = copy.base.cookies.filter(isFollowed)
-        .some(({ domain }) => domain.startsWith('.') && `.${host}`.endsWith(domain));
-      return isShared ? copy.sites.status(site).hosts.find(({ check }) => check)?.check : undefined;
-    }
-    const { check, failing } = recordOf(copy, host) ?? {};
-    const mayMend = failing && !last.hasOutage && check?.until;
-    return url !== undefined && (verdict ? verdict.status === 'unknown' : mayMend) ? { ...check, url } : undefined;
+    const { last, host, site } = visit;
+    if (last.isProbe || visit.refusedGeneration !== undefined || verdict?.cause === 'not_portable') return false;
+    if (isAbroad) return this.#checkAtHome(visit) !== undefined;
+    const { check, failing = false } = recordOf(copy, host) ?? {};
+    const canTryUntil = check?.until !== undefined && !last.hasOutage && !last.isGated;
+    return verdicts.needsProbe({
+      verdict,
+      hasSigns,
+      lacksUntil: canTryUntil && !last.sharesUntil,
+      mayMend: canTryUntil && failing,
+      isFresh: isFresh(copy, site, host),
+    });
+  }
+
+  /** For a host at which the login is not known to work: the check of another host that has the same cookies. */
+  #checkAtHome({ host, site }: Visit): Check | undefined {
+    const { copy } = this.#parts;
+    const domains = copy.base.cookies.filter(isFollowed).map(({ domain }) => domain);
+    const isShared = domains.some((domain) => domain.startsWith('.') && `.${host}`.endsWith(domain));
+    return isShared ? copy.sites.status(site).hosts.find(({ check }) => check)?.check : undefined;
+  }
+
+  /** Probes the login's own page. Without one, it tries a page that has worked, or else the top of the application. */
+  async #settle(finding: Finding, beforeProbe: (site: string) => unknown): Promise<void> {
+    const { copy } = this.#parts;
+    const { visit, verdict: earlier } = finding;
+    const { last } = visit;
+    const record = recordOf(copy, visit.host);
+    const served = await visit.served;
+    const other = served && !isSamePage(served, last.url) ? { url: pageToLearn(served) } : undefined;
+    const known = finding.isAbroad ? this.#checkAtHome(visit) : (record?.check ?? other);
+    await beforeProbe(visit.site);
+    const probed = known ? await this.probe(known) : await this.#probeTop(last.url);
+    if (!probed) return;
+    const verdict = verdicts.settle(earlier, probed.verdict, {
+      wasSentAway: last.refusal?.cause === 'sign_in_page' || (verdicts.isMoved(last) && last.sight?.hasForm === true),
+      isGuessed: known === undefined || [400, 404].includes(probed.visit.last.status ?? 0),
+      hasWorkedThere: isSamePage(redacted(probed.url), record?.worked?.url),
+    });
+    Object.assign(finding, verdict === probed.verdict ? probed : {}, { verdict });
+  }
+
+  async #probeTop(url: string): Promise<Finding | undefined> {
+    const front = await this.probe({ url: frontPageOf(url) });
+    const folder = topFolderOf(url);
+    return front?.visit.last.status === 404 && folder ? this.probe({ url: folder }) : front;
   }
 
   /** Opens a page in a new tab, and waits until it shows whether the login works. */
-  async probe({ url, until }: Check): Promise<Finding | undefined> {
-    const { driver: { adapter, context }, updates: { witness, jar } } = this.#parts;
-    const visit = witness.visit(url);
-    if (!visit || !jar) return undefined;
-    const tab = await adapter.newTab(context);
+  async probe(check: Check): Promise<Finding | undefined> {
+    const { driver, updates } = this.#parts;
+    const visit = updates.witness.visit(check.url);
+    if (!visit || !updates.jar) return undefined;
+    visit.served = undefined;
+    const tab = await driver.adapter.newTab(driver.context);
     try {
-      const status = await adapter.goto(tab, url, true);
-      const [start, { last }] = [performance.now(), visit];
+      const status = await driver.adapter.goto(tab, check.url, true);
       // A script that redirects can interrupt the navigation.
-      if (status === undefined && last.status === undefined) last.hasOutage = true;
-      for (;;) {
-        await sleep(POLL_MS);
-        const hasUntil = until ? await adapter.shows(tab, until).catch(ignore) : undefined;
-        const sight = visit.last.tab ? await jar.sight(visit.last.tab) : undefined;
-        Object.assign(visit.last, { url, until, isProbe: true, sight: sight && { ...sight, hasUntil } });
-        const finding = await this.#find(visit);
-        const [elapsedMs, { quietMs }] = [performance.now() - start, this.#follower];
-        const isLate = sight?.isBlank || (hasUntil === false && !sight?.hasForm);
-        if (finding.verdict?.status === 'ok' && !isLate) {
-          // A page that polls never rests.
-          if (Math.min(elapsedMs, quietMs) >= QUIET_MS.ok || elapsedMs > QUIET_MS.other) return finding;
-        } else if (Math.min(elapsedMs, quietMs) >= QUIET_MS[isLate ? 'late' : 'other'] || elapsedMs > MAX_PROBE_MS) {
-          // The site's API may hang, or its script may have failed to load.
-          visit.last.hasOutage ||= isLate && hasUntil === false && (quietMs === 0 || sight?.isBlank);
-          return await this.#find(visit);
-        }
-      }
+      if (status === undefined && visit.last.status === undefined) visit.last.hasOutage = true;
+      return await this.#awaitVerdict(visit, tab, check);
     } finally {
       await this.#follower.settled();
-      await adapter.close(tab).catch(ignore);
+      await driver.adapter.close(tab).catch(ignore);
+    }
+  }
+
+  async #awaitVerdict(visit: Visit, tab: Handle, { url, until }: Check): Promise<Finding> {
+    const { driver, updates } = this.#parts;
+    const start = performance.now();
+    for (;;) {
+      await sleep(POLL_MS);
+      const hasUntil = until ? await driver.adapter.shows(tab, until).catch(ignore) : undefined;
+      const sight = visit.last.tab ? await updates.jar?.sight(visit.last.tab) : undefined;
+      Object.assign(visit.last, { url, until, isProbe: true, sight: sight && { ...sight, hasUntil } });
+      const finding = await this.#find(visit);
+      const elapsedMs = performance.now() - start;
+      const quietMs = Math.min(elapsedMs, this.#follower.quietMs);
+      const isErrorPage = (visit.last.status ?? 0) >= 400;
+      const isLate = !isErrorPage && (sight?.isBlank || (hasUntil === false && !sight?.hasForm));
+      if (finding.verdict?.status === 'ok' && !isLate) {
+        // A page that polls never rests.
+        if (quietMs >= QUIET_MS.ok || elapsedMs > QUIET_MS.other) return finding;
+      } else if (quietMs >= QUIET_MS[isLate ? 'late' : 'other'] || elapsedMs > MAX_PROBE_MS) {
+        // The site's API may hang, or its script may have failed to load.
+        visit.last.hasOutage ||= isLate && hasUntil === false && (quietMs === 0 || sight?.isBlank);
+        return this.#find(visit);
+      }
     }
   }
 
   /** Reports findings, and stores the page of a host that has none. A failure of that does not fail the work. */
   async tell(findings: Finding[]): Promise<void> {
+    const { api, lessons } = this.#parts;
     const ended = findings.filter(({ verdict }) => verdict?.status === 'needs_login');
-    await this.#parts.lessons.conclude(ended.map(({ visit }) => visit.site));
+    await lessons.conclude(ended.map(({ visit }) => visit.site));
     for (const finding of findings) {
-      await this.#tell(finding).catch((error: Error) => {
-        if (!hasCode(error, 'forbidden')) this.#parts.api.warn(`The login's health was not reported. ${error.message}`);
+      const { verdict, url } = finding;
+      debug?.(`"${api.name}": ${masked(url)} shows ${Object.values(verdict ?? ['nothing']).join(', ')}`);
+      const telling = verdict?.cause ? this.#tellFailure(finding, verdict) : this.#tellOther(finding);
+      await telling.catch((error: Error) => {
+        if (!hasCode(error, 'forbidden')) api.warn(`The login's health was not reported. ${error.message}`);
       });
     }
   }
 
-  async #tell({ visit, verdict, url }: Finding): Promise<void> {
+  async #tellFailure({ visit, url }: Finding, { status, cause }: Verdict): Promise<void> {
     const { api, copy, reports, settings, updates } = this.#parts;
-    const { host, site, last, served } = visit;
-    debug?.(`"${api.name}": ${masked(url)} shows ${Object.values(verdict ?? ['nothing']).join(', ')}`);
-    const record = recordOf(copy, host);
-    if (verdict && verdict.status !== 'ok') {
-      // A person has tried another page than the login's own.
-      if (settings.isVisit && record?.check && !isSamePage(url, record.check.url)) return;
-      await updates.sync();
-      const isOutdated = visit.refusedGeneration === undefined
-        ? copy.isOutdated(site)
-        : visit.refusedGeneration !== updates.witness.generationOf(site);
-      if (isOutdated) return;
-      const [isClear, seen] = [verdict.status === 'needs_login', { cause: verdict.cause, url }];
-      const fix = isClear ? ` ${fixFor(api.name, record?.check?.url ?? masked(url))}` : '';
-      const text = causeOf({ ...seen, url: masked(url) });
-      if (!settings.isVisit) api.warn(`The login ${isClear ? 'has' : 'may have'} ended: ${text}.${fix}`);
-      return reports.send({ site, status: verdict.status, ...seen, inferred: true });
-    }
+    const { host, site, refusedGeneration } = visit;
+    const check = recordOf(copy, host)?.check;
+    // A person has tried another page than the login's own.
+    if (settings.isVisit && check && !isSamePage(url, check.url)) return;
+    await updates.sync();
+    const generation = updates.witness.generationOf(site);
+    if (refusedGeneration === undefined ? copy.isOutdated(site) : refusedGeneration !== generation) return;
+    const isClear = status === 'needs_login';
+    const fix = isClear ? ` ${fixFor(api.name, check?.url ?? masked(url))}` : '';
+    const text = causeOf({ cause, url: masked(url) });
+    if (!settings.isVisit) api.warn(`The login ${isClear ? 'has' : 'may have'} ended: ${text}.${fix}`);
+    await reports.send({ site, status, cause, url, inferred: true });
+  }
+
+  async #tellOther({ visit, verdict, url }: Finding): Promise<void> {
+    const { copy, reports, settings } = this.#parts;
+    const { host, site, last } = visit;
     if (copy.isIn(copy.superseded, site) || copy.isIsolated) return;
-    const isQuiet = last.sight?.hasSignIn === false && !last.refusal && !last.hasOutage &&
-      !isElsewhere(copy, site, [...visit.contacted]);
-    if (served && (verdict ?? isQuiet)) await reports.offerPage(site, served);
+    const record = recordOf(copy, host);
+    const isQuiet = last.sight?.hasSignIn === false && !last.refusal && !last.hasOutage && last.status === 200;
+    const isAtHome = isQuiet && !isElsewhere(copy, site, [...visit.contacted]);
+    const served = settings.isVisit ? undefined : await visit.served;
+    if (served && (verdict ?? isAtHome)) await reports.offerPage(site, served, last.headers);
+    // A gate's own page can be quiet too. That matters only where it would fail a selector.
+    if (verdict ?? (isQuiet && !record?.check?.until)) await reports.dropHeaders(host, last.headers);
+    if (!verdict) return;
     const isNews = record?.failing ? this.#knownFailures.includes(record.failed?.time) : !isFresh(copy, site, host);
-    if (verdict && (isNews || settings.isVisit)) {
-      await reports.send({ site, status: 'ok', url, inferred: !settings.isVisit });
-    }
-  }
-
-  /** Whether the work has signed in or out, so that its pages say nothing about the stored login. */
-  #isWorksOwn({ site, isReaction }: Visit): boolean {
-    const { copy, settings } = this.#parts;
-    return !settings.isVisit && !isReaction && (copy.isIn(copy.own, site) || copy.isIn(copy.signedIn, site));
-  }
-
-  #pageOf({ host, served, first, last }: Visit): string | undefined {
-    return last.isProbe ? last.url : (recordOf(this.#parts.copy, host)?.check?.url ?? served ?? first);
+    if (isNews || settings.isVisit) await reports.send({ site, status: 'ok', url, inferred: !settings.isVisit });
   }
 
   async #find(visit: Visit): Promise<Finding> {
     const { copy } = this.#parts;
-    const [{ site, last }, record, page] = [visit, recordOf(copy, visit.host), this.#pageOf(visit)];
+    const { site, last } = visit;
+    const check = recordOf(copy, visit.host)?.check;
     // The page has got new tokens from its identity provider.
     if (copy.isIn(copy.granted, site)) visit.refusedGeneration = undefined;
-    const isStored = isSamePage(last.url, record?.check?.url);
     // A selector that is not stored yet may be misspelt.
-    if (last.sight?.hasUntil === false && last.until !== record?.check?.until) last.sight.hasUntil = undefined;
-    const verdict = verdictOf(visit, { page, isStored, cleared: await this.#cleared(site) });
-    if (!verdict || verdict.status === 'ok') return { visit, url: last.url, verdict };
+    if (last.sight?.hasUntil === false && last.until !== check?.until) last.sight.hasUntil = undefined;
+    const known = await this.#backgroundOf(visit, check);
+    const finding = { visit, url: last.url };
+    const verdict = verdicts.verdictOf(last, known);
+    // Such a page may still show the user that it has stored.
+    if (!last.isAccepted && !copy.isIsolated && boundOrigins(copy.part(copy.base, site)).length > 0) {
+      const status = verdict?.status === 'needs_login' ? verdict.status : 'unknown';
+      return { ...finding, verdict: { status, cause: 'not_portable' } };
+    }
+    const hasSigns = verdicts.signsOf(last, known).length > 0;
+    if (verdict?.status === 'ok' || !(verdict ?? hasSigns)) return { ...finding, verdict };
     // A test can mock anything that a page shows or a script gets.
-    const isMockable = copy.isIsolated && !(isStored && last.refusal?.url === last.url && last.refusal.hasCredential);
-    const isExcused = visit.refusedGeneration === undefined && (isMockable || copy.isIn(copy.doubtful, site));
+    const isMockable = copy.isIsolated && !(known.isStored && last.refusal?.isOfPage && last.refusal.credential);
+    const isExcused = !known.isRefreshRefused && (isMockable || copy.isIn(copy.doubtful, site));
     const isAbroad = isUnproven(copy, site, [...visit.contacted]);
-    return { visit, url: last.url, isAbroad, verdict: isExcused || isAbroad ? undefined : verdict };
+    if (isAbroad) return { ...finding, isAbroad: verdict !== undefined };
+    return isExcused ? finding : { ...finding, verdict, hasSigns };
   }
 
-  async #cleared(site: string): Promise<Background['cleared']> {
-    const { copy, jar } = this.#parts.updates;
+  async #backgroundOf({ site, last, refusedGeneration }: Visit, check?: Check): Promise<Background> {
+    const { copy, settings, updates } = this.#parts;
     const base = copy.part(copy.base, site);
-    const secret = base.cookies.filter((it) => it.httpOnly && isLive(it) && isFollowed(it));
-    const cookies = secret.length > 0 ? await jar?.cookies().catch(ignore) : undefined;
-    const present = new Set(cookies?.filter(({ value }) => value).map(cookieKey));
-    if (!cookies || secret.every((it) => present.has(cookieKey(it)))) return 'none';
-    return losesLogin(base, copy.part({ ...base, cookies }, site)) ? 'all' : 'some';
+    const cookies = base.cookies.some(({ httpOnly }) => httpOnly)
+      ? await updates.jar?.cookies().catch(ignore)
+      : undefined;
+    const hasCredentials = credentialsOf(base).length > 0;
+    return {
+      isOwnPage: last.isProbe === true || isSamePage(last.url, check?.url ?? frontPageOf(last.url)),
+      isStored: isSamePage(last.url, check?.url),
+      isHome: check !== undefined || (copy.groupOf(site).includes(onlySite(copy.stored) ?? '') && hasCredentials),
+      isRefreshRefused: refusedGeneration !== undefined,
+      isBare: settings.isVisit,
+      cleared: cookies ? clearedOf(base, copy.part({ ...base, cookies }, site)) : 'none',
+    };
   }
 }

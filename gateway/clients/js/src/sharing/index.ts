@@ -1,6 +1,7 @@
 // Joins the parts of `use`, `lease`, `lock`, `refresh` and `report` for one client: see docs/design/sharing.md.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { ignore } from '../tabs.js';
 import type { SaveOptions, StorageState } from '../types.js';
 import type { Adapter } from './adapter.js';
 import { Agent } from './agent.js';
@@ -8,7 +9,10 @@ import { type Connection, SessionApi } from './api.js';
 import { Lock } from './lock.js';
 import { type Settings, checkFunction, checkOptions, hostsIn } from './options.js';
 import { type Attempt, Pool, type Wish } from './pool.js';
+import { boundOriginsIn } from './portability.js';
+import { NOT_PORTABLE } from './reasons.js';
 import { type Renewal, refresh } from './renewal.js';
+import { hostOf } from './states.js';
 import type { HeldLock, LockOptions, RefreshOptions, Renew, Report, Reported } from './types.js';
 
 interface Scope {
@@ -113,6 +117,17 @@ export class Sharing {
     const sites = await api.report({ ...report, site: host });
     const { site = host, ignored = false } = sites.body;
     return { site, health: sites.status(site).health, ignored };
+  }
+
+  /** Reports a doubt about each saved login that is bound to its browser, and returns the warning. */
+  async doubtBound(name: string, body: string | Uint8Array, version: string): Promise<string[]> {
+    const origins = boundOriginsIn(body);
+    for (const url of origins) {
+      const doubt = { status: 'unknown', cause: 'not_portable', inferred: true } as const;
+      // The save has succeeded, and the warning says the same.
+      await this.#session(name).api.report({ ...doubt, site: hostOf(url), url, version }).catch(ignore);
+    }
+    return origins.length > 0 ? [NOT_PORTABLE] : [];
   }
 
   /** The query of a save by site. An older server would ignore it and replace all sites, so it is asked first. */

@@ -6,12 +6,14 @@ import { besideOthers } from '../identity.js';
 import { PROGRAM } from '../program.js';
 import { similarNames } from '../similar.js';
 import { ignore } from '../tabs.js';
+import type { Begun } from './adapter.js';
 import type { Granted, SessionApi, Snapshot } from './api.js';
 import { Callbacks, type NewLogin } from './callbacks.js';
 import { changes } from './changes.js';
 import { credentialsOf, framesWithoutToken, hasPortableKey } from './credentials.js';
 import type { Driver } from './driver.js';
 import { type Cause, type Check, explain } from './explain.js';
+import { addedHeaders } from './gates.js';
 import type { Held } from './lease.js';
 import { type Lessons, noteRedeemed } from './lessons.js';
 import type { Lock } from './lock.js';
@@ -20,6 +22,7 @@ import { matches } from './patterns.js';
 import { type WorkingCopy, onlySite } from './protocol/copy.js';
 import { isElsewhere, recordOf, reportFor } from './protocol/hosts.js';
 import { isSignInPage } from './protocol/requests.js';
+import type { Visit } from './protocol/witness.js';
 import { ADVICE, REASONS, checkedAt, inFrame, notLoggedIn } from './reasons.js';
 import { type Reports, isFresh } from './reports.js';
 import {
@@ -59,8 +62,8 @@ export class Logins {
   #checkedCount = 0;
   #namedHost?: string;
   #guessedSite?: string;
-  /** The page on which `check` has run last. */
-  #checked?: string;
+  /** The navigation after which `check` has run last. */
+  #checked?: Begun;
 
   constructor(parts: Parts) {
     this.#parts = parts;
@@ -161,7 +164,7 @@ export class Logins {
     const start = performance.now();
     const { isLoggedIn, asked, url } = await this.#callbacks.check(this.#guessPage(copy.base));
     debug?.(`"${api.name}": \`check\` returned ${isLoggedIn}`);
-    this.#namedHost ??= asked && hostOf(asked);
+    this.#namedHost ??= asked && hostOf(asked.url);
     this.#checked = asked;
     const seconds = Math.round((performance.now() - start) / 1000);
     return isLoggedIn ? undefined : `${REASONS.check} for ${seconds} s ${checkedAt(url)}`;
@@ -233,23 +236,25 @@ export class Logins {
     const hint = isSignInPage(page) ? '`login` ended at a sign-in page, so the password may be wrong. ' : '';
     if (!settings.hasCheck) api.warn(hint + 'The result of `login` was saved unverified. Pass `check` to verify it.');
     this.count++;
-    if (sites.map(tailOf).includes(tailOf(hostOf(page)))) await this.#parts.reports.offerPage(hostOf(page), page);
+    if (!sites.map(tailOf).includes(tailOf(hostOf(page)))) return;
+    await this.#parts.reports.offerPage(hostOf(page), page, login.headers);
   }
 
   /** The page that the agent is concerned with at a site, and the hosts that it has contacted. */
   #placeAt(site: string): { url?: string; hosts: string[] } {
     const { settings, updates: { copy, witness } } = this.#parts;
     const visits = witness.at(site);
-    const named = copy.groupOf(site).includes(this.home ?? site) ? (this.#checked ?? settings.url) : undefined;
+    const named = copy.groupOf(site).includes(this.home ?? site) ? (this.#checked?.url ?? settings.url) : undefined;
     const url = named ?? (visits.find(({ last }) => last.refusal) ?? visits[0])?.last.url;
     return { url, hosts: url ? [hostOf(url), ...(witness.visits.get(hostOf(url))?.contacted ?? [])] : [] };
   }
 
-  /** Reports that a site needs a login, unless it had an outage, or the login is for another of its hosts. */
+  /** Reports that a site needs a login, unless it had an outage or a gate, or the login is for another of its hosts. */
   async reportBroken(cause: Cause | undefined, version: string, site = this.home): Promise<void> {
     const { copy, reports, updates: { witness } } = this.#parts;
     if (site === undefined) return;
-    if (cause === 'check' && witness.at(site).some(({ last }) => last.hasOutage && !last.refusal)) return;
+    const isKeptOut = ({ last }: Visit) => last.isGated || (last.hasOutage && !last.refusal);
+    if (cause === 'check' && witness.at(site).some(isKeptOut)) return;
     const [{ stored, health, reason }, { url, hosts }] = [copy.sites.status(site), this.#placeAt(site)];
     const isKnown = health === 'needs_login' &&
       (!cause || (reason !== 'end' && reportFor(copy, site, url) === 'certain'));
@@ -264,7 +269,7 @@ export class Logins {
   logoutAt(member: string) {
     const { copy, witness } = this.#parts.updates;
     const [visit] = witness.at(member);
-    const isOwn = !visit?.isReaction && (copy.isIn(copy.signedIn, member) || copy.isIn(copy.own, member));
+    const isOwn = witness.isWorksOwn(member, visit);
     const cause: Cause = isOwn ? 'logout' : (visit?.cause ?? 'cleared');
     const isThirdParty = !visit && !isOwn && !copy.groupOf(member).includes(this.home ?? '');
     return { site: visit?.site ?? member, cause, url: visit?.last.url, isThirdParty };
@@ -280,11 +285,13 @@ export class Logins {
     const { api, copy, settings } = this.#parts;
     if (!settings.hasCheck || this.home === undefined) return;
     this.#checkedCount = this.count;
-    const [{ reports }, site, url] = [this.#parts, this.home, this.#checked];
+    const [{ reports }, site, url] = [this.#parts, this.home, this.#checked?.url];
     const [version, { stored, isLastGood }] = [copy.versionOf(site), copy.sites.status(site)];
     const isKnown = isLastGood && version === copy.sites.body.version && isFresh(copy, site, hostOf(url ?? ''));
     if (!stored || isKnown) return;
-    if (url) await reports.offerPage(site, url);
+    const headers = addedHeaders(this.#checked?.headers ?? {});
+    if (url) await reports.offerPage(site, url, headers);
+    if (url) await reports.dropHeaders(hostOf(url), headers);
     await reports.send({ site, status: 'ok', version, url }).catch((error: unknown) => {
       if (!(error instanceof PSPError)) throw error;
       // A key that may only read cannot report.

@@ -4,8 +4,9 @@ import { invalid } from '../errors.js';
 import type { Snapshot } from './api.js';
 import { hasRefreshToken, seemsLoggedOut } from './credentials.js';
 import type { Logins, Parts } from './logins.js';
+import { boundOrigins } from './portability.js';
 import { familyName } from './protocol/families.js';
-import { ADVICE } from './reasons.js';
+import { ADVICE, NOT_PORTABLE } from './reasons.js';
 import { hasRotatingCookie } from './treatments.js';
 
 /** A login as the agent has loaded it. Unless it `isStored`, the work begins without one. */
@@ -40,6 +41,7 @@ export function warnAbout(
     if (sites.anyInGroup(copy.siteOf(host), ({ stored }) => stored)) continue;
     api.warn(`\`sites\` has ${host}, but the session has nothing of that site. Check its spelling.`);
   }
+  if (isStored && !settings.isVisit && boundOrigins(state).length > 0) api.warn(NOT_PORTABLE);
   const cookieNames = new Set(state.cookies.flatMap((cookie) => [cookie.name, familyName(cookie)]));
   for (const option of isStored ? (['separate', 'rotating'] as const) : []) {
     for (const name of settings[option].filter((it) => !cookieNames.has(it))) {

@@ -42,6 +42,9 @@ export const ADVICE = {
   mendSites: 'Add all sites of the sign-on to `sites`. A login that a page keeps in memory cannot be shared.',
 };
 
+/** The warning for a login with DPoP. */
+export const NOT_PORTABLE = `${REASONS.notPortable}. ${ADVICE.ownLogin}`;
+
 /** A URL for a message. Its user, parameters and fragment may be secret. */
 export function redacted(url: string): string {
   return url.replace(/(?<=\/\/)[^/?#]*@/, '').replace(/[;?#].*/s, '');

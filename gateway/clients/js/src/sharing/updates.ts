@@ -5,12 +5,14 @@ import { ignore } from '../tabs.js';
 import type { Cookie, StorageState } from '../types.js';
 import type { Granted, SessionApi, Snapshot } from './api.js';
 import { changes } from './changes.js';
+import type { Moment } from './chromium/sight.js';
 import type { StoredAnswer } from './protocol/answers.js';
 import { Cookies } from './protocol/cookies.js';
 import { WorkingCopy } from './protocol/copy.js';
 import type { CookieOptions } from './protocol/credential-table.js';
 import { Tokens } from './protocol/tokens.js';
-import { type Sight, Witness } from './protocol/witness.js';
+import type { Sight } from './protocol/verdicts.js';
+import { Witness } from './protocol/witness.js';
 import { Queue } from './queue.js';
 
 /** How long a request without a turn waits for an update that has begun. */
@@ -24,7 +26,7 @@ export interface Jar {
   setCookies(cookies: Cookie[]): Promise<void>;
   /** The localStorage of those origins that a tab shows. */
   storage(origins: string[]): Promise<StorageState['origins']>;
-  sight(tab: string): Promise<Sight | undefined>;
+  sight(tab: string, moment?: Moment): Promise<Sight | undefined>;
 }
 
 function isNewer(version: string, than: string): boolean {
@@ -52,6 +54,7 @@ export class Updates {
   constructor(api: SessionApi, options: CookieOptions) {
     this.#api = api;
     this.cookies = new Cookies(this.copy, options);
+    this.witness.offersSignIn = async (tab) => (await this.jar?.sight(tab, 'parsed'))?.hasSignIn === true;
   }
 
   /** Runs a task while neither the copy nor the browser's cookies are updated. */

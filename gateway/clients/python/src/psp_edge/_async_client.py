@@ -89,6 +89,7 @@ class AsyncPSP(AsyncCatalogClient):
             format = "playwright"
         request = save_request(name, source, format=format, url=url, condition=condition)
         answer = await self._sharing.write(request, sites, base)
+        lost += await self._sharing.doubt_bound(request, answer)
         return await update_saved(self._sharing, name, patch, self._saved(request, answer, lost))
 
     async def load(

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._errors import PSPError
+from ._frames import lost_in_frames
 from ._identity import read_identity
 from ._session_storage import Reading, with_session_storage
 from ._tabs import done, new_page, open_origins, origins_of, serve_empty, visit_empty
@@ -106,4 +107,5 @@ async def capture(target: Target, origins: list[str]) -> Reading:
     reading = await read_storage(target, origins)
     if identity := await read_identity(target.context):
         reading.state["browserContext"] = identity
+    reading.warnings.extend(await lost_in_frames(target.context, reading.state))
     return reading

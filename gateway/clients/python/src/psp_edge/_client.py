@@ -91,6 +91,7 @@ class PSP(CatalogClient):
             format = "playwright"
         request = save_request(name, source, format=format, url=url, condition=condition)
         answer = drive(self._sharing.write(request, sites, base))
+        lost += drive(self._sharing.doubt_bound(request, answer))
         return drive(update_saved(self._sharing, name, patch, self._saved(request, answer, lost)))
 
     def load(

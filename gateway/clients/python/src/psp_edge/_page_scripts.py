@@ -231,6 +231,13 @@ WRITE_ORIGIN = """async (stored) => {
   }
 }"""
 
+LIST_STORAGE = """async () => ({
+  origin: location.origin,
+  localStorage: Object.keys(localStorage).filter((name) => !name.startsWith('psp-edge:')),
+  sessionStorage: Object.keys(sessionStorage).filter((name) => /token|auth|oidc|msal|jwt/i.test(name)),
+  indexedDB: (await indexedDB.databases()).map(({ name }) => name),
+})"""
+
 
 def call_of(script: str, argument: object = None) -> str:
     """An expression that calls a script. The argument is parsed, because a literal would lose a member `__proto__`."""

@@ -41,7 +41,7 @@ def _is_ours(entry: dict[str, str]) -> bool:
     return entry["name"].startswith(_MARK)
 
 
-def _frames_of(context: Any) -> list[Any]:
+def frames_of(context: Any) -> list[Any]:
     """The web pages of the tabs, and their frames of the same domain. Advertisements would only cost time."""
     return [
         frame
@@ -60,7 +60,7 @@ async def mirror(context: Any, *, everywhere: bool, keeps_all: bool = True) -> N
     if context not in _mirrors or (everywhere and not _mirrors[context]):
         await done(context.add_init_script(script))
         _mirrors[context] = everywhere
-    for frame in _frames_of(context):
+    for frame in frames_of(context):
         await ask(frame, script)
 
 
@@ -84,7 +84,7 @@ async def fill_tabs(context: Any, origins: list[Origin]) -> None:
     scripts = {
         it["origin"]: call_of(WRITE_TAB, {key: it[key] for key in ("origin", "sessionStorage")}) for it in origins
     }
-    for frame in _frames_of(context):
+    for frame in frames_of(context):
         for origin in scripts.keys() & origins_of([frame.url]):
             await frame.evaluate(scripts[origin])
     for page in [it for it in context.pages if _BLANK.fullmatch(it.url)]:
@@ -109,7 +109,7 @@ def _joined(state: State, found: dict[str, Entries]) -> State:
 
 async def with_session_storage(context: Any, read: Callable[[], Awaitable[State]]) -> Reading:
     """Adds sessionStorage to Playwright's state: that of the mirror, or of the open tabs, where the newest wins."""
-    frames, everywhere = _frames_of(context), _mirrors.get(context)
+    frames, everywhere = frames_of(context), _mirrors.get(context)
     shown = [] if everywhere else origins_of(frame.url for frame in frames)
     found: dict[str, Entries] = {}
     for frame in frames:

@@ -20,6 +20,7 @@ export default {
   lifetime,
   laterSeconds: 1,
   rotates: false,
+  isTranslated: true,
   steps: {
     login: [{ goto: '/admin/' }, ...formSteps(), { wait: '#user-tools' }],
     visit: [

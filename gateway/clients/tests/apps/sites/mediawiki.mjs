@@ -50,6 +50,8 @@ export default {
   laterSeconds: 0,
   rotates: false,
   slides: false,
+  isTranslated: true,
+  admitsGuests: true,
   steps: {
     login: [
       { goto: '/index.php?title=Special:UserLogin' },

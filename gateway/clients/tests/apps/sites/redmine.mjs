@@ -36,10 +36,12 @@ export default {
   laterSeconds: 0,
   rotates: false,
   slides: false,
+  isTranslated: true,
+  admitsGuests: true,
   renewsCookie: true,
   steps: {
     login: [
-      { goto: ISSUES },
+      { goto: `/login?back_url=${ISSUES}` },
       { fill: '#username', value: USER },
       { fill: '#password', value: PASSWORD },
       { click: '#login-submit' },

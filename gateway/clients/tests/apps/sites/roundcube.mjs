@@ -30,6 +30,7 @@ async function start(site) {
     db_dsnw: `sqlite:///${join(site.folder, 'db.sqlite')}`,
     des_key: 'twenty-four-letters-long',
     imap_host: `127.0.0.1:${await site.listen(createServer(serveImap))}`,
+    language: site.language === 'de' ? 'de_DE' : 'en_US',
     log_dir: site.folder,
     plugins: ['counts'],
     session_lifetime: seconds / 60,
@@ -67,6 +68,7 @@ export default {
   needs: ['roundcube'],
   lifetime: SESSION_SECONDS / CLOCK_RATE,
   laterSeconds: 0,
+  isTranslated: true,
   steps: {
     login: [{ goto: '/?_task=addressbook' }, ...formSteps('[name=_user]', '[name=_pass]'), { wait: 'a.logout' }],
     visit: [{ goto: '/?_task=addressbook' }, { expect: 'rcmail.env.task === "addressbook" || document.title' }],

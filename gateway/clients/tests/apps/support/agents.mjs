@@ -6,7 +6,7 @@
 // - `work`: calls `use` without options. It loads pages for `seconds`, and at least `visits` times, with a `pause` in
 //   seconds after each. With `writer`, each load is followed by a write whose id begins with that. With
 //   `choice`, the agent first chooses that filter or workspace, and looks at it after each load and write. `team` is
-//   the number of agents that start at the same time.
+//   the number of agents that start at the same time. With `headers`, the context sends those too.
 // - `login-and-work`: the same, but `use` has a `login` callback.
 
 import { spawn } from 'node:child_process';

@@ -41,6 +41,7 @@ def configure(apps, **more):
             }
         },
         INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes", "django.contrib.sessions", *apps],
+        LANGUAGE_CODE=os.environ["SITE_LANGUAGE"],
         LOGGING={
             "version": 1,
             "handlers": {"errors": {"class": "logging.StreamHandler", "level": "ERROR"}},

@@ -18,6 +18,7 @@
 // - `rotates`: it spends credentials, so agents cannot share a file. Default: true.
 // - `isPortable`, `endsSessions` (it sets `site.logOut`) and `slides` (it can end idle sessions): all default to true.
 // - `needsSessionStorage`: a file must hold that too, or else even one agent is logged out. Default: false.
+// - `isTranslated` (it follows `site.language`) and `admitsGuests` (it follows `site.isPublic`): both default to false.
 // - `renewsCookie`: each response changes the value of its cookie. Default: false.
 
 import { readdirSync } from 'node:fs';

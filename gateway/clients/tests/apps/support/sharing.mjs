@@ -57,7 +57,11 @@ export async function share(setting, start, withFile) {
   const outcomes = results.map((result) => outcomeOf(result, counts.places));
   const wrong = results.flatMap((result, index) => wrongResultsOf(result, outcomes[index], withFile?.[index]));
   const confirmed = results.flatMap((result) => result.writes);
-  const faults = [...faultsOfCounts(counts, confirmed), ...wrong];
+  const isAlarm = (warning) => /login (has|may have) ended|seemed logged out|lost its credentials/.test(warning);
+  const alarms = results
+    .filter(({ warnings }) => warnings.some(isAlarm))
+    .map(({ label }) => `${label} raised an alarm`);
+  const faults = [...faultsOfCounts(counts, confirmed), ...wrong, ...alarms];
   const finished = results.filter((result) => !result.error).length;
   const summary = [`${finished} of ${results.length} finished`, `${counts.writes.length} writes`];
   if (results[0].choice) summary.push(`${results.flatMap((result) => result.seen).length} texts`);

@@ -25,12 +25,18 @@ export class Site {
   idleSeconds;
   /** `reset` ends each connection, `503` refuses each request, and `api` only those of scripts. */
   outage;
+  /** Set by `health.mjs`, for an application that `isTranslated`: `de`, or else it is in English. */
+  language = 'en';
+  /** Set by `health.mjs`, for an application that `admitsGuests`: guests can read its pages. */
+  isPublic = false;
+  /** A function that responds to a request in place of the application, and returns whether it has. */
+  gate;
   /** Set by the application: ends all its sessions, as an administrator would. */
   logOut;
 
-  /** With the key and certificate in `tls`, `serve` uses HTTPS. */
-  static async start(app, idleSeconds, tls) {
-    const site = Object.assign(new Site(), { idleSeconds, tls });
+  /** `settings` has some of the fields above. With the key and certificate in `tls`, `serve` uses HTTPS. */
+  static async start(app, settings = {}) {
+    const site = Object.assign(new Site(), settings);
     site.resetCounts();
     try {
       await app.start(site);
@@ -75,6 +81,7 @@ export class Site {
   }
 
   #refuses(request, response) {
+    if (this.gate?.(request, response)) return true;
     if (!this.outage || (this.outage === 'api' && request.headers['sec-fetch-dest'] !== 'empty')) return false;
     if (this.outage === 'reset') request.socket.destroy();
     else response.writeHead(503, { 'Content-Type': 'text/html' }).end('<h1>Service unavailable</h1>');
@@ -99,7 +106,8 @@ export class Site {
     if (this.idleSeconds) await this.#serveProxy(port);
     const [program, ...args] = await commandFor(`127.0.0.1:${port}`);
     await once(placeholder.close(), 'close');
-    const options = { cwd: this.folder, env: { ...process.env, EVENTS: this.#events, ...env } };
+    const own = { EVENTS: this.#events, SITE_LANGUAGE: this.language, SITE_IS_PUBLIC: this.isPublic ? '1' : '' };
+    const options = { cwd: this.folder, env: { ...process.env, ...own, ...env } };
     const child = spawn(program, args, { ...options, stdio: ['ignore', 'ignore', 'inherit'] });
     const ended = once(child, 'exit');
     this.#endings.push(() => child.kill() && ended);

@@ -132,7 +132,7 @@ export class Network {
       setCookies: async (cookies) =>
         void (await bounded(cdp.send('Storage.setCookies', { ...inContext, cookies: cookies.map(toChromium) }))),
       storage: async (origins) => storageIn(cdp, await frames.documentsOf(id), origins),
-      sight: (tab) => sightOf(cdp, tab),
+      sight: (tab, moment) => sightOf(cdp, tab, moment),
       widen: (domains) => {
         member.domains = domains;
         return this.#enable().catch(ignore);

@@ -54,6 +54,8 @@ export class WorkingCopy {
   readonly overtaken = new Set<string>();
   /** Sites that have logged the context out. Its state there is a guest's. */
   readonly ended = new Set<string>();
+  /** Sites that may have logged the context out. */
+  readonly doubted = new Set<string>();
   /** Sites whose last page has met an outage, or was at a host that the login is not for. They count as `doubtful`. */
   readonly excused = new Set<string>();
   /** Set while a test runs. Only what the site does to the stored credentials is then a rotation. */

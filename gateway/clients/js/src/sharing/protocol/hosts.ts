@@ -25,7 +25,9 @@ function ownHosts(copy: WorkingCopy, site: string): string[] {
 }
 
 /** What the server knows of a page's host, and under which site. That can be the site of its identity provider. */
-export function recordOf({ sites }: WorkingCopy, host: string): (SiteHost & { site: string }) | undefined {
+export function recordOf(
+  { sites }: Pick<WorkingCopy, 'sites'>, host: string,
+): (SiteHost & { site: string }) | undefined {
   return sites.names.flatMap((site) => sites.status(site).hosts.map((it) => ({ ...it, site })))
     .find((it) => it.host !== undefined && bare(it.host) === bare(host));
 }

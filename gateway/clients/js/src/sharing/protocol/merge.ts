@@ -132,6 +132,7 @@ function endingOf(site: string, { ours, base, theirs }: Sides<StorageState>, cir
     isStale: isOwn ? !continuesLogin(base) : !keepsLogin(theirs, base) || copy.isIn(copy.overtaken, site),
     isExcused: copy.isIn(copy.doubtful, site) || copy.isIn(copy.excused, site),
     hasEnded: copy.isIn(copy.ended, site),
+    isDoubted: copy.isIn(copy.doubted, site),
     mayLoseLogin: mayLoseLogin(base, ours),
     losesLogin: losesLogin(base, ours),
     hasSignedIn: copy.isIn(copy.signedIn, site) && (unexplained.length > 0 || credentialsOf(ours).length === 0),

@@ -31,7 +31,9 @@ export interface Purpose {
   /** It only redeems a code. That also happens without a person, for the same user. */
   isSilent: boolean;
   /** It has a password, a code or a ticket. */
-  signsIn: boolean;
+  hasSecret: boolean;
+  /** It is named like a sign-out. */
+  signsOut: boolean;
   /** Its address or operation is named like a refresh, or the option `refresh` names it. */
   mayRefresh: boolean;
   /** It is named like a refresh, and has no argument for anything else. */
@@ -74,16 +76,18 @@ export function purposeOf(request: SiteRequest, patterns: string[]): Purpose {
   const isTop = (wanted: string) => fields.some(({ path, value }) => path === wanted && value.length >= CODE_LENGTH);
   const hasTicket = isTop('token') || isTop('token_hash') || isTop('ticket');
   const redeemsCode = grant === 'authorization_code' || (isTop('code') && (isTop('state') || CALLBACK.test(last)));
-  const signsIn = (has(PASSWORD) && !has(NEW_PASSWORD)) || (isOtherGrant && !redeemsCode) ||
-    (request.method === 'GET' && hasTicket && CALLBACK.test(pathname)) ||
-    (!isNamed && pattern !== 'own' && (request.method !== 'GET' || hasTicket) && SIGN_IN.test(words));
-  const isByPerson = signsIn || SIGN_OUT.test(words) || SWITCH.test(words) || has(/^_?switch_?user$/i);
+  const provesUser = (has(PASSWORD) && !has(NEW_PASSWORD)) || (isOtherGrant && !redeemsCode) ||
+    (request.method === 'GET' && hasTicket && CALLBACK.test(pathname));
+  const isNamedSignIn = !isNamed && pattern !== 'own' && (request.method !== 'GET' || hasTicket) && SIGN_IN.test(words);
+  const signsOut = SIGN_OUT.test(words);
+  const isByPerson = provesUser || isNamedSignIn || signsOut || SWITCH.test(words) || has(/^_?switch_?user$/i);
   const changesUser = isByPerson || redeemsCode;
   const mayRefresh = !changesUser && (isNamed || pattern === 'own' || /refresh|renew/i.test(words) || last === 'token');
   const isPlain = grant !== undefined || fields.every(({ name, part }) => part === 'headers' || PARAMETER.test(name));
   const onlyRefreshes = mayRefresh && isPlain && (isNamed || has(/refresh/i));
   const isSilent = redeemsCode && !isByPerson;
-  return { fields, changesUser, isSilent, signsIn: signsIn || redeemsCode, mayRefresh, onlyRefreshes, pattern };
+  const hasSecret = provesUser || redeemsCode || (isNamedSignIn && request.method === 'GET');
+  return { fields, changesUser, isSilent, hasSecret, signsOut, mayRefresh, onlyRefreshes, pattern };
 }
 
 /** Whether a URL, which may be relative, is that of a page for signing in. */

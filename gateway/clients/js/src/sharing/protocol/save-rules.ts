@@ -22,6 +22,8 @@ export interface Ending {
   isExcused: boolean;
   /** The site has logged the context out. */
   hasEnded: boolean;
+  /** A page has a sign of a logout, and the login's own page has not refuted it. */
+  isDoubted: boolean;
   /** Something has gone that could be a credential. */
   mayLoseLogin: boolean;
   /** The credentials have gone without successors. */
@@ -61,5 +63,6 @@ export function saveKindOf(ending: Ending): SaveKind {
   if (!ending.isChecked && (ending.isStale || ending.isExcused) && ending.mayLoseLogin) return 'doubtful';
   if (!ending.isChecked && ending.losesLogin) return 'logout';
   if (ending.hasEnded) return 'guest';
+  if (ending.isDoubted && (ending.mayLoseLogin || ending.hasSignedIn)) return 'guest';
   return isNewLogin(ending) ? 'login' : 'changes';
 }

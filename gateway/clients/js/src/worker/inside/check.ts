@@ -1,6 +1,7 @@
 // The browser for a scheduled check: `psp-edge check` for one login.
 
-import { Checker, type Result } from '../../cli/check.js';
+import type { Result } from '../../cli/check-results.js';
+import { Checker } from '../../cli/check.js';
 import { aborted } from '../../cli/signals.js';
 import type { Sites } from '../../sharing/api.js';
 import { step } from '../../tabs.js';

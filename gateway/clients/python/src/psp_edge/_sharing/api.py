@@ -191,6 +191,11 @@ class SessionApi:
                 raise
         return await self.report(site, status, version)
 
+    async def doubt(self, origin: str, cause: str, version: str | None) -> None:
+        """Reports that the login at an origin may not work. An older server refuses that."""
+        body = {"site": origin, "url": origin, "status": "unknown", "cause": cause, "inferred": True}
+        await self._sites(self._request("POST", "/health", body | {"version": version}))
+
     async def site_of(self, host: str) -> str:
         """The site of a host. Only the server has the Public Suffix List."""
         request = self._request("GET", "/refresh", query={"site": host, "after": str(_AFTER_ALL_GENERATIONS)})

@@ -3,12 +3,13 @@
 import math
 import weakref
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
+from contextlib import AbstractContextManager, asynccontextmanager, nullcontext, suppress
 from dataclasses import replace
 from typing import Any
 
 from .._base import check_name, format_version
 from .._errors import Answer, PSPError
+from .._portability import NOT_PORTABLE, bound_origins
 from .._retries import Cluster, Request
 from .._types import HeldLock, LockOptions, Reported, State
 from .api import SessionApi, Sites
@@ -42,7 +43,8 @@ class Sharing:
         if not hasattr(browser, "new_context"):
             raise PSPError(
                 "`use` needs a Playwright browser, as `chromium.launch()` returns it, or a context: not a page or "
-                "`chromium` itself, a list, or a coroutine that lacks its `await`. Other tools have `lock` and `refresh`."
+                "`chromium` itself, a list, or a coroutine that lacks its `await`. "
+                "Other tools have `lock` and `refresh`."
             )
         traits = {
             "hasCheck": bool(options.check),
@@ -117,6 +119,15 @@ class Sharing:
         sites = await self._api(name).report(host, status, version, url)
         site = sites.body.get("site", host)
         return Reported(site, sites.status(site).health, sites.body.get("ignored", False))
+
+    async def doubt_bound(self, save: Request, answer: Answer) -> list[str]:
+        """Reports a doubt about each saved login that is bound to its browser, and returns the warning."""
+        origins = bound_origins(save.body or b"")
+        for origin in origins:
+            # The save has succeeded, and the warning says the same.
+            with suppress(PSPError):
+                await self._api(save.name).doubt(origin, "not_portable", answer.headers.get("etag"))
+        return [NOT_PORTABLE] if origins else []
 
     async def write(self, request: Request, sites: Sequence[str] | None = None, base: str | None = None) -> Answer:
         """Sends a write, with the token of the lock in whose block the caller runs."""

@@ -1,7 +1,8 @@
 <?php
-// A private wiki, whose data is in the folder WIKI. It records each login and each edit in the file EVENTS.
+// A wiki, whose data is in the folder WIKI. It records each login and each edit in the file EVENTS.
 
 $wgSitename = 'Shop';
+$wgLanguageCode = getenv('SITE_LANGUAGE') ?: 'en';
 $wgServer = WebRequest::detectServer();
 $wgScriptPath = '';
 $wgSecretKey = getenv('SECRET_KEY');
@@ -11,7 +12,7 @@ $wgSQLiteDataDir = getenv('WIKI');
 $wgCacheDirectory = getenv('WIKI');
 $wgEnableEmail = false;
 $wgJobRunRate = 0;
-$wgGroupPermissions['*']['read'] = false;
+$wgGroupPermissions['*']['read'] = (bool) getenv('SITE_IS_PUBLIC');
 $wgGroupPermissions['*']['edit'] = false;
 wfLoadSkin('Vector');
 

@@ -21,7 +21,10 @@ class Counts < Redmine::Hook::Listener
 end
 
 Redmine::DefaultData::Loader.load('en')
-Setting.login_required = '1'
+Setting.login_required = ENV.fetch('SITE_IS_PUBLIC').empty? ? '1' : '0'
+Setting.default_language = ENV.fetch('SITE_LANGUAGE')
+Setting.force_default_language_for_anonymous = '1'
+Setting.force_default_language_for_loggedin = '1'
 Setting.notified_events = []
 
 name, password = ENV.fetch('ACCOUNT').split(':')
