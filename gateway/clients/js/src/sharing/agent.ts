@@ -22,6 +22,7 @@ import { Queue } from './queue.js';
 import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
 import { Repairs } from './repairs.js';
 import { Reports } from './reports.js';
+import { noteWorking } from './rivals.js';
 import { type Trust, changedSites, saveChanges } from './saves.js';
 import { TurnLock } from './turn-lock.js';
 import { Updates } from './updates.js';
@@ -358,6 +359,7 @@ export class Agent {
       copy.isIsolated = true;
     }
     this.#firstSites = copy.sites.names;
+    noteWorking(this.#parts);
     this.health.begin();
     this.#repairs.isWorking = true;
     let result: T;

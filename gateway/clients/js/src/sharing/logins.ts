@@ -25,6 +25,7 @@ import { isSignInPage } from './protocol/requests.js';
 import type { Visit } from './protocol/witness.js';
 import { ADVICE, REASONS, checkedAt, inFrame, notLoggedIn } from './reasons.js';
 import { type Reports, isFresh } from './reports.js';
+import { warnOfRival } from './rivals.js';
 import {
   EMPTY_STATE, addressesIn, hostOf, isEmpty, isSame, partOf, sitesIn, supersedes, withUnvisited,
 } from './states.js';
@@ -184,6 +185,7 @@ export class Logins {
     if (held.failure && held.failure.at > this.#begunAt + FAILURE_MARGIN_MS) {
       throw notLoggedIn(api.name, site, `${REASONS.otherFailed}: ${held.failure.message}`, ADVICE.mendLogin);
     }
+    warnOfRival(this.#parts, failed.state);
     debug?.(`"${api.name}": runs \`login\``);
     this.isRunning = true;
     try {
