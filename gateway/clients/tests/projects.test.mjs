@@ -14,6 +14,7 @@ import { expect, test } from 'psp-edge/test';
 const { CHROMIUM, SITE } = process.env;
 test.use({ launchOptions: { executablePath: CHROMIUM } });
 test('saves', async ({ page }) => {
+  await page.context().storageState({ path: 'state.json' });
   await page.goto(SITE + '/login');
   await new PSP().save('js', page);
   await expect(new PSP().save('js', SITE)).rejects.toThrow('Playwright 1.60 or later');
@@ -21,6 +22,15 @@ test('saves', async ({ page }) => {
 test.describe(() => {
   test.use({ login: 'js' });
   test('shares', ({ page }) => page.goto(SITE));
+  test.describe(() => {
+    test.use({ storageState: 'state.json' });
+    test('has a narrower state', ({ loginName }) => expect(loginName).toBeUndefined());
+  });
+  test.describe(() => {
+    let page;
+    test.beforeAll(async ({ openLogin }) => (page = await (await openLogin()).context.newPage()));
+    test('keeps a page of beforeAll', () => expect(page.isClosed()).toBe(false));
+  });
 });`;
 
 const PYTEST = `import os, pytest

@@ -91,6 +91,12 @@ export class Sharing {
     return this.#inside(name, Lock.lent(new SessionApi(this.#connection, name), token), task);
   }
 
+  /** Returns a function that runs later tasks inside the lock in which the caller runs now. */
+  reentry(name: string): <T>(task: () => T) => T {
+    const lock = this.#enclosing(name);
+    return (task) => (lock ? this.#inside(name, lock, task) : task());
+  }
+
   async refresh(name: string, renew: Renew, options: RefreshOptions): Promise<StorageState> {
     checkFunction('The second argument of `refresh`', renew);
     checkOptions(options, { site: 'string', login: 'function', lock: 'object' });

@@ -12,6 +12,8 @@ TAB_TIMEOUT_MS = 5_000
 _UNLOAD_TIMEOUT_MS = 10_000
 own_tabs: WeakSet[Any] = WeakSet()
 """The tabs that `new_page` has opened."""
+check_tabs: WeakSet[Any] = WeakSet()
+"""The tabs that the engine has opened for `check`, `login` and probes."""
 
 
 async def done(result: Any) -> Any:

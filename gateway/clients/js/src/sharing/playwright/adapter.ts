@@ -109,7 +109,7 @@ export class PlaywrightAdapter implements Adapter {
   async connectToTab(): Promise<Cdp | undefined> {
     const { _connection: connection } = this.browser as { _connection?: { isRemote?: () => boolean } };
     if (!connection?.isRemote?.()) return undefined;
-    const context = await bounded(this.browser.newContext());
+    const context = await bounded(this.browser.newContext({ storageState: undefined }));
     const session: Cdp = await bounded(context.newPage().then((tab) => context.newCDPSession(tab)));
     return Object.assign(session, { detach: () => context.close() });
   }

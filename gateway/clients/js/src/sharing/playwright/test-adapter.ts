@@ -1,7 +1,8 @@
 // The adapter for a test's context. It keeps `login` out of the test's recordings, and undoes what would stop `check`.
 
-import type { BrowserContext, Page, Tracing } from 'playwright-core';
-import { bounded, ignore } from '../../tabs.js';
+import type { BrowserContext, BrowserContextOptions, Page, Tracing } from 'playwright-core';
+import { readIdentity } from '../../identity.js';
+import { bounded, ignore, isOwnTab } from '../../tabs.js';
 import type { Identity } from '../../types.js';
 import type { Adapter, Cdp } from '../adapter.js';
 import { PlaywrightAdapter } from './adapter.js';
@@ -11,6 +12,16 @@ const TYPED = /(?<=\b(?:fill|type)\(").*(?="\))|(?<= value=")[^"\n]*/g;
 
 /** Playwright Test bounds only whole tests, so a wrong password would hold the lock for the fixture's whole time. */
 const LOGIN_STEP_MS = 60_000;
+
+/** The settings of a test that must not reach other tests through the login. */
+export interface OwnSettings {
+  /** The options in which the context of `login` differs from the test's. `undefined` stands for the default. */
+  forLogin: BrowserContextOptions;
+  /** The parts of the identity that a new login leaves as they are stored. */
+  unstored: (keyof Identity)[];
+}
+
+type Arguments = ConstructorParameters<typeof PlaywrightAdapter>;
 
 interface Hiding {
   _wrapApiCall?: <T>(calls: () => Promise<T>, options: { internal: true }) => Promise<T>;
@@ -26,6 +37,22 @@ function hideTyped(error: unknown, seen = new Set<Error>()): void {
 
 export class TestAdapter extends PlaywrightAdapter {
   #isPaused = false;
+  readonly #own: OwnSettings;
+  /** The identity that was stored when `login` began. */
+  #stored: Identity = {};
+  /** The tabs of `check` and of probes. */
+  readonly #checkTabs = new WeakSet<Page>();
+
+  constructor(browser: Arguments[0], options: Arguments[1], timeoutMs: number, own: OwnSettings) {
+    super(browser, { ...options, context: { ...options.context, ...own.forLogin } }, timeoutMs);
+    this.#own = own;
+    this.lent?.on('page', (page) => page.once('close', () => this.#dropVideo(page)));
+  }
+
+  override readIdentity = async (context: BrowserContext): Promise<Identity> => {
+    const kept = this.#own.unstored.map((part) => [part, this.#stored[part]] as const);
+    return { ...(await readIdentity(context, this.timeoutMs)), ...Object.fromEntries(kept) };
+  };
 
   override async connect(): Promise<Cdp> {
     const cdp = await super.connect();
@@ -36,8 +63,11 @@ export class TestAdapter extends PlaywrightAdapter {
 
   /** The context of `login`. Playwright Test traces each new context, and fills in the options that are not named. */
   override async newContext(identity: Identity): Promise<BrowserContext> {
-    const unrecorded = { ...identity, recordHar: undefined, recordVideo: undefined, offline: false };
-    const context = await super.newContext(unrecorded);
+    this.#stored = identity;
+    const { forLogin } = this.#own;
+    const defaults = { ...forLogin, locale: 'en-US' };
+    const unrecorded = { recordHar: undefined, recordVideo: undefined, offline: false };
+    const context = await super.newContext({ ...defaults, ...identity, ...unrecorded } as Identity);
     context.setDefaultTimeout(LOGIN_STEP_MS);
     context.setDefaultNavigationTimeout(LOGIN_STEP_MS);
     // After an error, the runner attaches the content of a closing context's page, with the typed password.
@@ -65,10 +95,15 @@ export class TestAdapter extends PlaywrightAdapter {
   /** The engine opens a tab in the test's context only before and after the test. */
   override async newTab(context: BrowserContext): Promise<Page> {
     if (context === this.lent) {
-      await bounded(this.#hidden(() =>
-        Promise.all([context.setOffline(false), this.#isPaused ? context.clock.resume() : Promise.resolve()])));
+      await bounded(
+        this.#hidden(() =>
+          Promise.all([context.setOffline(false), this.#isPaused ? context.clock.resume() : Promise.resolve()]),
+        ),
+      );
     }
-    return super.newTab(context);
+    const tab = await super.newTab(context);
+    this.#checkTabs.add(tab);
+    return tab;
   }
 
   override run(callback: 'check' | 'login', page: Page): ReturnType<Adapter['run']> {
@@ -77,6 +112,14 @@ export class TestAdapter extends PlaywrightAdapter {
       hideTyped(error);
       throw error;
     });
+  }
+
+  /** The runner would attach a video of each tab that the package has opened, and before the test's own. */
+  #dropVideo(page: Page): void {
+    const video = page.video();
+    if (!video || !(this.#checkTabs.has(page) || isOwnTab(page))) return;
+    page.video = () => null;
+    this.#hidden(() => video.delete()).catch(ignore);
   }
 
   /** Makes calls that are no steps of the test. A step's title has the text that it types. */

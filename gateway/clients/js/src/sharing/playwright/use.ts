@@ -9,7 +9,7 @@ import { checkFunction, checkUseOptions, hostsIn, settingsOf } from '../options.
 import { hostOf } from '../states.js';
 import type { LeaseOptions, UseOptions } from '../types.js';
 import { Existing, Lent, PlaywrightAdapter } from './adapter.js';
-import { TestAdapter } from './test-adapter.js';
+import { type OwnSettings, TestAdapter } from './test-adapter.js';
 
 /** The arguments of `psp.use`, and what the client adds. */
 export interface Use {
@@ -17,7 +17,8 @@ export interface Use {
   browser: unknown;
   rest: unknown[];
   timeoutMs: number;
-  isTest?: boolean;
+  /** Set for the context of a test. */
+  test?: OwnSettings;
 }
 
 interface Lease {
@@ -57,19 +58,22 @@ function argumentsOf(method: 'use' | 'lease', { browser, rest }: Use) {
 }
 
 export async function use(sharing: Sharing, call: Use): Promise<unknown> {
-  const [{ name, browser, timeoutMs, isTest }, { options, work }] = [call, argumentsOf('use', call)];
+  const { name, browser, timeoutMs, test } = call;
+  const { options, work } = argumentsOf('use', call);
   checkUseOptions(options);
   checkCanShare();
   const [{ check, login }, isLent] = [options, browser instanceof Lent];
   const traits = {
     isLent,
-    isTest,
+    isTest: test !== undefined,
     isExisting: isContext(browser),
     isHosted: browser instanceof Lent && browser.isHosted,
   };
   const settings = settingsOf(options, { hasCheck: Boolean(check), hasLogin: Boolean(login), ...traits });
   const target = isContext(browser) ? claim(browser) : (browser as Browser);
-  const adapter = new (isTest ? TestAdapter : PlaywrightAdapter)(target, options, timeoutMs);
+  const adapter = test
+    ? new TestAdapter(target, options, timeoutMs, test)
+    : new PlaywrightAdapter(target, options, timeoutMs);
   let context = adapter.lent;
   const begin = (agent: Agent) => {
     context = agent.context as BrowserContext;

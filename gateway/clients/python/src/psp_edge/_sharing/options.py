@@ -33,6 +33,16 @@ def hosts_in(name: str, sites: object) -> list[str]:
     return hosts
 
 
+@dataclass(frozen=True, repr=False)
+class OwnSettings:
+    """Keeps the settings of a test from reaching other tests through the login."""
+
+    for_login: Mapping[str, Any]
+    """The options of the context in which `login` runs."""
+    unstored: Sequence[str]
+    """The parts of the identity that a new login leaves as they are stored."""
+
+
 @dataclass(frozen=True, repr=False, kw_only=True)
 class UseOptions:
     """The options of `use`, as the user has given them."""
@@ -50,6 +60,8 @@ class UseOptions:
     rotating: Sequence[str] = ()
     separate: Sequence[str] = ()
     context: Mapping[str, Any] = field(default_factory=dict)
+    own: OwnSettings | None = None
+    """Set by the plugin of pytest."""
 
     def __post_init__(self) -> None:
         check_callbacks(check=self.check, login=self.login)

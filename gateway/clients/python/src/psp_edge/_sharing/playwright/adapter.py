@@ -11,7 +11,7 @@ from ..._errors import PSPError
 from ..._identity import Identity, context_options, read_identity
 from ..._restore import rewrite
 from ..._session_storage import mirror
-from ..._tabs import ask, attempt, done, origins_of, own_tabs, unload
+from ..._tabs import ask, attempt, check_tabs, done, origins_of, own_tabs, unload
 from ..._types import State
 from ..block import Block
 from ..options import UseOptions
@@ -76,6 +76,8 @@ class PlaywrightAdapter:
         """For what is still open. pytest-playwright has wrapped that of a lent context, and keeps its artifacts."""
         self._hooks = Hooks()
         self._lent: Any = None
+        self._stored: Identity = {}
+        """The identity that was stored when the last context was made."""
         self._is_disposed = self._is_paused = False
 
     async def step(self, name: str, args: list[Any]) -> object:
@@ -132,7 +134,9 @@ class PlaywrightAdapter:
                 await self.step("close", [handle])
 
     async def _new_context(self, identity: Identity, state: State | None = None) -> int:
-        options = {"service_workers": "block", **context_options(identity, self._options.context)}
+        self._stored = identity
+        given = self._options.own.for_login if self._options.own else self._options.context
+        options = {"service_workers": "block", **context_options(identity, given)}
         return await self.adopt(await done(self._browser.new_context(**options, storage_state=state)))
 
     async def _observe(self, context: int, requests: str, login: str) -> None:
@@ -162,7 +166,10 @@ class PlaywrightAdapter:
         return {"state": read.state, "warnings": read.warnings}
 
     async def _read_identity(self, context: int) -> Identity | None:
-        return await read_identity(self.objects[context]) or None
+        identity = await read_identity(self.objects[context])
+        for part in self._options.own.unstored if self._options.own else ():
+            identity[part] = self._stored.get(part)
+        return {part: value for part, value in identity.items() if value is not None} or None
 
     async def _ask_frames(self, context: int, expression: str) -> list[object]:
         frames = [it for tab in self.objects[context].pages for it in tab.frames if it.parent_frame]
@@ -175,7 +182,9 @@ class PlaywrightAdapter:
             await done(self._lent.set_offline(False))
             if self._is_paused:
                 await done(self._lent.clock.resume())
-        return await self.adopt(await done(self.objects[context].new_page()))
+        tab = await done(self.objects[context].new_page())
+        check_tabs.add(tab)
+        return await self.adopt(tab)
 
     def _tabs_of(self, context: int) -> list[int]:
         tabs = {id(page): page for page in self.objects[context].pages}
