@@ -23,7 +23,8 @@ const RARE = { skip: !process.env.RARE && 'part of `make test-tools`' };
 const SITE = '127.0.0.1';
 const COOKIES = [{ name: 'sid', value: 'secret', domain: SITE, path: '/', httpOnly: true }];
 const skip = () => {};
-const followed = new Set();
+/** The guides that have a test. fixtures-move.test.mjs follows this one. */
+const followed = new Set(['guides/replace-a-setup-project.md']);
 let cluster, display;
 let tenants = 0;
 

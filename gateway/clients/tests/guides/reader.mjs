@@ -2,6 +2,7 @@
 //
 //   js, python  is saved if its first line is a comment with a file name, and run otherwise
 //   sh          is run in a shell that keeps its variables and folder
+//   diff        is applied to the project
 //   yaml        its `run:` steps are run
 //   text        must be in the output of the section's last block. Times and "..." match anything
 //
@@ -13,6 +14,7 @@ import { readFileSync } from 'node:fs';
 import { chmod, cp, mkdir, readFile, readdir, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { CLIENTS, run } from '../support/programs.mjs';
+import { applyDiff } from './diffs.mjs';
 
 /** The folder of the manual. */
 export const DOCS = join(CLIENTS, '../../docs');
@@ -155,6 +157,7 @@ export class Reader {
 
   async #run({ kind, code, place }) {
     if (kind === 'sh') return this.shell(code);
+    if (kind === 'diff') return applyDiff(this.cwd, code);
     if (kind === 'yaml') {
       // The tests have their browser already.
       return this.shell(code.match(/(?<=- run: ).*/g).filter((it) => !it.includes('playwright install')).join('\n'));
