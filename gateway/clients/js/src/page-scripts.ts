@@ -237,7 +237,7 @@ export const WRITE_ORIGIN = `async (stored) => {
   }
 }`;
 
-/** The names of what a frame has stored. Advertisements fill sessionStorage too, so only those of tokens count there. */
+/** The names of what a frame has stored. Advertisements fill sessionStorage too, so only tokens count there. */
 export const LIST_STORAGE = `async () => ({
   origin: location.origin,
   localStorage: Object.keys(localStorage).filter((name) => !name.startsWith('psp-edge:')),

@@ -30,7 +30,10 @@ const GATES = {
 /** One of ten applications may be `unknown` after its session has ended. None may be `ok`. */
 const MAX_DOUBTS = 1;
 
-const [parts, packages] = [chosen('PARTS', ['outage', 'gate', 'logout', 'guests', 'idle']), chosen('PACKAGES', PACKAGES)];
+const [parts, packages] = [
+  chosen('PARTS', ['outage', 'gate', 'logout', 'guests', 'idle']),
+  chosen('PACKAGES', PACKAGES),
+];
 const apps = (await chosenApps()).filter((app) => app.isPortable && app.endsSessions);
 const cluster = await startCluster(1);
 const { PSP_ENDPOINT: endpoint, PSP_API_KEY: apiKey } = cluster.env;
@@ -65,8 +68,9 @@ class Login {
 
   /** Whether any site has an alarm or a doubt. */
   async isAlarmed() {
-    return Object.values((await psp.status(this.name)).sites)
-      .some(({ health, reason }) => health === 'needs_login' || (health === 'unknown' && reason === 'reported'));
+    return Object.values((await psp.status(this.name)).sites).some(
+      ({ health, reason }) => health === 'needs_login' || (health === 'unknown' && reason === 'reported'),
+    );
   }
 
   note(isPass, summary) {
@@ -96,9 +100,12 @@ function command(...args) {
 }
 
 /** Each package's agent takes its logins in turn. */
-const each = (logins, task) => Promise.all(packages.map(async (name) => {
-  for (const login of logins.filter(({ packageName }) => packageName === name)) await task(login);
-}));
+const each = (logins, task) =>
+  Promise.all(
+    packages.map(async (name) => {
+      for (const login of logins.filter(({ packageName }) => packageName === name)) await task(login);
+    }),
+  );
 
 const loginsFor = (running, purpose, names = packages) =>
   running.flatMap((it) => names.map((name) => new Login(it, purpose, name)));
@@ -109,7 +116,7 @@ async function outage(running) {
   const alarms = new Map();
   for (const kind of OUTAGES) {
     for (const { site } of running) site.outage = kind;
-    const share = sleep(OUTAGE_SECONDS / OUTAGES.length * 1000);
+    const share = sleep((OUTAGE_SECONDS / OUTAGES.length) * 1000);
     const look = async (login) => (await login.isAlarmed()) && alarms.set(login, alarms.get(login) ?? kind);
     await each(logins, (login) => login.run('work').then(() => look(login)));
     await command('check', ...logins.filter((it) => it.packageName === packages[0]).map(({ name }) => name)).output;
@@ -130,7 +137,8 @@ async function gate(running) {
     const logins = loginsFor(gated, `${kind}-gate`);
     await each(logins, (login) => login.must('login'));
     const isAdmitted = (request) => Object.entries(headers).every(([name, value]) => request.headers[name] === value);
-    for (const { site } of gated) site.gate = (request, response) => !isAdmitted(request) && response.writeHead(...refusal).end();
+    for (const { site } of gated)
+      site.gate = (request, response) => !isAdmitted(request) && response.writeHead(...refusal).end();
     await each(logins, (login) => login.must('work', headers).then(() => login.run('work')));
     const names = logins.map(({ name }) => name);
     const refused = await command('check', ...names).output;
@@ -138,7 +146,10 @@ async function gate(running) {
     const admitted = await command('check', ...names, '--context', JSON.stringify(context)).output;
     for (const [index, login] of logins.entries()) {
       const isChecked = refused.includes(`${login.name} was not checked`) && admitted.includes(`${login.name} works`);
-      login.note(isChecked && !alarmed[index], isChecked ? `${alarmed[index] ? 'an' : 'no'} alarm` : refused + admitted);
+      login.note(
+        isChecked && !alarmed[index],
+        isChecked ? `${alarmed[index] ? 'an' : 'no'} alarm` : refused + admitted,
+      );
     }
     for (const { site } of gated) site.gate = undefined;
   }
@@ -181,8 +192,10 @@ async function idle(running) {
   await each(kept, async (login) => {
     const own = lines.filter((line) => line.includes(` ${login.name} `));
     const works = (await login.run('work')) && !(await login.isAlarmed());
-    login.note(works && own.every((line) => / works | was visited /.test(line)),
-      `${own.length} checks, last: ${own.at(-1)}`);
+    login.note(
+      works && own.every((line) => / works | was visited /.test(line)),
+      `${own.length} checks, last: ${own.at(-1)}`,
+    );
   });
   await each(left, (login) => login.expectEnded());
 }
@@ -200,8 +213,16 @@ async function withSites(wanted, settings, tests) {
 
 try {
   await withSites(apps, { idleSeconds: IDLE_SECONDS.long }, [outage, gate, logout]);
-  await withSites(apps.filter((app) => app.admitsGuests), { isPublic: true }, [guests]);
-  await withSites(apps.filter((app) => app.slides), { idleSeconds: IDLE_SECONDS.short }, [idle]);
+  await withSites(
+    apps.filter((app) => app.admitsGuests),
+    { isPublic: true },
+    [guests],
+  );
+  await withSites(
+    apps.filter((app) => app.slides),
+    { idleSeconds: IDLE_SECONDS.short },
+    [idle],
+  );
 } finally {
   await Promise.all([...agents.values()].map((agent) => agent.stop()));
   await cluster.stop();

@@ -63,7 +63,7 @@ export function secretNamesIn(url: string): string[] {
   return secrets.map(([name]) => (hasSecret(name) ? '*' : name));
 }
 
-/** Whether a page can be opened again and again. A path that looks like a secret may be that of a link for logging in. */
+/** Whether a page can be opened again and again. A path that looks like a secret may be a link for logging in. */
 export function isRepeatable(url: string): boolean {
   const { pathname, search, hash } = new URL(withoutSecrets(url));
   return !hasSecret(pathname) && !SIGN_OUT.test(pathname + search + hash);

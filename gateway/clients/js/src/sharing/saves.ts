@@ -25,7 +25,8 @@ function warningOf(site: string, outcome: Outcome): string | undefined {
     return `The changes to ${site} were not saved: another agent has replaced the login. ${onlyStorage(outcome.lost)}`;
   }
   if (outcome.kind === 'changes' && outcome.lost.length > 0) {
-    return `Some changes to ${site} were not saved: another agent has changed the same entries. ${onlyStorage(outcome.lost)}`;
+    const reason = 'another agent has changed the same entries';
+    return `Some changes to ${site} were not saved: ${reason}. ${onlyStorage(outcome.lost)}`;
   }
   if (outcome.kind === 'logout') return `A logout of ${site} was saved, so it needs a new login, or a \`rollback\`.`;
   if (outcome.kind === 'guest') return `The changes to ${site} were not saved: its page seemed logged out.`;

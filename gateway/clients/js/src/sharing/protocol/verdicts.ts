@@ -70,7 +70,7 @@ export interface Background {
   isRefreshRefused: boolean;
   /** Whether the browser lacks the context options of the user's agents. */
   isBare: boolean;
-  /** Which of the login's HttpOnly cookies the site has removed: a `minor` one, a `secret` one, or `all` credentials. */
+  /** What the site has removed: a `minor` or a `secret` HttpOnly cookie, or `all` credentials. */
   cleared: 'none' | 'minor' | 'secret' | 'all';
 }
 
@@ -143,7 +143,7 @@ function isWorking(load: Load, known: Background): boolean {
   return load.isAccepted === true && !isContradicted && !isExcused({ ...load, isGated: false }, known);
 }
 
-/** Whether the signs leave no doubt. The work can empty the storage or open the form itself, but not the site's part. */
+/** Whether the signs leave no doubt. The work itself can empty the storage or open the form. */
 function isClear(load: Load, known: Background, signs: Cause[]): boolean {
   const refusal = refusalOf(load);
   if (!known.isOwnPage) return false;
