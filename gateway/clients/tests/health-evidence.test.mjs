@@ -19,7 +19,7 @@ const [cluster, browser] = await Promise.all([startCluster(1), chromium.launch({
 after(() => Promise.all([browser.close(), cluster.stop()]));
 
 const WELCOME = '<h1>Willkommen</h1>';
-const SIGN_IN = '<ul><li id="pt-login"><a href="/anmelden">Anmelden</a></li></ul>';
+const SIGN_IN = '<ul><li id="nav-login-mobil"><a href="/anmelden">Anmelden</a></li></ul>';
 const SIGN_OUT = '<ul><li id="pt-logout"><a href="/abmelden">Abmelden</a></li></ul>';
 const CLEARS = { 'Set-Cookie': 'sitzung=; Max-Age=0; Path=/' };
 

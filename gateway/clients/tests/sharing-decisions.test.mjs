@@ -9,6 +9,8 @@ import * as requests from '../js/dist/sharing/protocol/request-rules.js';
 import { saveKindOf } from '../js/dist/sharing/protocol/save-rules.js';
 import { isExpiredJwt, shapeOf } from '../js/dist/sharing/protocol/shapes.js';
 import { isTelling, reactionTo, wasSpent } from '../js/dist/sharing/protocol/suspicions.js';
+import { needsProbe, settle, verdictOf } from '../js/dist/sharing/protocol/verdicts.js';
+import { userChangeAfter } from '../js/dist/sharing/protocol/witness.js';
 import { onlyStorage } from '../js/dist/sharing/reasons.js';
 import { entryOf, hasRotatingCookie, TREATMENTS, treatmentsOf } from '../js/dist/sharing/treatments.js';
 import { cookie } from './sharing/scripted.mjs';
@@ -322,6 +324,9 @@ table('what the work saves', saveKindOf, { continuesLogin: true }, [
   [{ losesLogin: true, mayLoseLogin: true, isStale: true }, 'doubtful'],
   [{ mayLoseLogin: true, isExcused: true }, 'doubtful'],
   [{ hasEnded: true, hasReplaced: true }, 'guest'],
+  [{ isDoubted: true }, 'changes'],
+  [{ isDoubted: true, mayLoseLogin: true }, 'guest'],
+  [{ isDoubted: true, hasSignedIn: true }, 'guest'],
   [{ isFirst: true }, 'login'],
   [{ hasSignedIn: true }, 'login'],
   [{ hasSignedIn: true, hasSpent: true }, 'changes'],
@@ -353,3 +358,71 @@ test('a warning names five entries at most', () => {
   const entries = [...'abcdefg'].map((name) => ({ kind: name === 'a' ? 'cookies' : 'localStorage', name }));
   assert.match(onlyStorage(entries), /\(cookie "a", localStorage "b", .*"e" and 2 more\)/);
 });
+
+const PAGE = 'https://shop.example/konto';
+const PAGE_REFUSED = { cause: 'unauthorized', credential: 'cookie', isOfPage: true };
+
+function healthOf({ shows, load, ...known }) {
+  return verdictOf({ url: PAGE, status: 200, sight: { url: PAGE, ...shows }, ...load }, known)?.status;
+}
+
+table('what a page says of a login', healthOf, { isOwnPage: true, isStored: true, isHome: true, cleared: 'none' }, [
+  [{}, undefined],
+  [{ shows: { hasSignOut: true } }, 'ok'],
+  [{ shows: { hasSignOut: true }, cleared: 'all' }, 'unknown'],
+  [{ shows: { hasUntil: true }, cleared: 'secret' }, 'ok'],
+  [{ load: { isAccepted: true } }, 'ok'],
+  [{ cleared: 'minor' }, undefined],
+  [{ cleared: 'secret' }, 'unknown'],
+  [{ cleared: 'minor', shows: { hasSignIn: true } }, 'needs_login'],
+  [{ cleared: 'minor', shows: { hasSignIn: true }, isOwnPage: false }, 'unknown'],
+  [{ shows: { hasSignIn: true } }, undefined],
+  [{ shows: { hasSignIn: true }, load: { isProbe: true } }, 'unknown'],
+  [{ shows: { hasSignIn: true }, load: { isProbe: true }, isHome: false }, undefined],
+  [{ shows: { hasForm: true } }, 'unknown'],
+  [{ shows: { hasForm: true }, load: { isProbe: true } }, 'needs_login'],
+  [{ shows: { hasForm: true }, load: { isProbe: true }, isStored: false }, 'unknown'],
+  [{ shows: { hasForm: true }, load: { isProbe: true, isGated: true } }, undefined],
+  [{ shows: { hasForm: true }, load: { isProbe: true, hasOutage: true } }, undefined],
+  [{ shows: { hasUntil: false }, load: { isProbe: true } }, 'needs_login'],
+  [{ load: { isProbe: true, status: 401, refusal: PAGE_REFUSED } }, 'needs_login'],
+  [{ load: { isProbe: true, status: 401, refusal: PAGE_REFUSED }, isBare: true }, undefined],
+  [{ load: { isProbe: true, refusal: { ...PAGE_REFUSED, isOfPage: false } } }, 'unknown'],
+  [{ isRefreshRefused: true, isOwnPage: false }, 'needs_login'],
+]);
+
+const WORKS = { status: 'ok' };
+const DOUBT = { status: 'unknown', cause: 'password_form' };
+const OFFER = { status: 'unknown', cause: 'sign_in_offer' };
+
+table('when the own page is opened', needsProbe, { hasSigns: false, lacksUntil: false, mayMend: false }, [
+  [{}, false],
+  [{ verdict: DOUBT }, true],
+  [{ verdict: { ...DOUBT, status: 'needs_login' }, lacksUntil: true }, false],
+  [{ hasSigns: true }, true],
+  [{ lacksUntil: true, isFresh: true }, true],
+  [{ lacksUntil: true, verdict: WORKS }, true],
+  [{ lacksUntil: true, verdict: WORKS, isFresh: true }, false],
+]);
+
+table('what settles a doubt', ({ probed, ...known }) => settle(DOUBT, probed, known)?.status, {}, [
+  [{}, undefined],
+  [{ wasSentAway: true }, 'unknown'],
+  [{ isGuessed: true }, 'unknown'],
+  [{ probed: WORKS, wasSentAway: true }, 'ok'],
+  [{ probed: OFFER }, 'unknown'],
+  [{ probed: OFFER, hasWorkedThere: true }, 'needs_login'],
+]);
+
+table(
+  'why a page changes the user',
+  ({ earlier, isRefused, ...purpose }) => userChangeAfter(earlier, purpose, isRefused),
+  {},
+  [
+    [{}, 'named'],
+    [{ hasSecret: true, earlier: 'reaction' }, 'work'],
+    [{ signsOut: true, earlier: 'named' }, 'work'],
+    [{ signsOut: true, isRefused: true }, 'reaction'],
+    [{ signsOut: true, earlier: 'reaction' }, 'reaction'],
+  ],
+);

@@ -31,16 +31,18 @@ const GATES = {
 const MAX_DOUBTS = 1;
 
 const [parts, packages] = [
-  chosen('PARTS', ['outage', 'gate', 'logout', 'guests', 'idle']),
+  chosen('PARTS', ['outage', 'gate', 'logout', 'guests', 'bound', 'idle']),
   chosen('PACKAGES', PACKAGES),
 ];
-const apps = (await chosenApps()).filter((app) => app.isPortable && app.endsSessions);
+const allApps = await chosenApps();
+const apps = allApps.filter((app) => app.isPortable && app.endsSessions);
+const boundApps = allApps.filter((app) => !app.isPortable);
 const cluster = await startCluster(1);
 const { PSP_ENDPOINT: endpoint, PSP_API_KEY: apiKey } = cluster.env;
 const { PSP } = await import(join(TESTED, 'js/dist/index.js'));
 const psp = new PSP({ endpoint, apiKey });
 const agents = new Map(packages.map((name) => [name, new Agent(name, cluster.env)]));
-const rows = new Map(apps.map((app) => [app, {}]));
+const rows = new Map([...apps, ...boundApps].map((app) => [app, {}]));
 
 class Login {
   constructor({ app, site }, purpose, packageName) {
@@ -181,6 +183,19 @@ async function guests(running) {
   await endSessions(running, loginsFor(running, 'public-logout'), loginsFor(running, 'public-selector'), Infinity);
 }
 
+/** A login that is bound to its browser is named so, and is not `ok`: after a plain save, and after an agent. */
+function bound(running) {
+  return each(loginsFor(running, 'bound'), async (login) => {
+    const faults = [];
+    for (const task of ['login', 'work']) {
+      await login.run(task);
+      if (!/not portable/.test(login.result.warnings.join())) faults.push(`no warning after the ${task}`);
+      if (!(await login.isAlarmed())) faults.push(`no alarm after the ${task}`);
+    }
+    login.note(faults.length === 0, faults.join(', ') || 'named as not portable');
+  });
+}
+
 /** The logins that `check` leaves out show that the others would have ended without it. */
 async function idle(running) {
   const [left, kept] = [loginsFor(running, 'idle'), loginsFor(running, 'kept', packages.slice(0, 1))];
@@ -213,6 +228,7 @@ async function withSites(wanted, settings, tests) {
 
 try {
   await withSites(apps, { idleSeconds: IDLE_SECONDS.long }, [outage, gate, logout]);
+  await withSites(boundApps, {}, [bound]);
   await withSites(
     apps.filter((app) => app.admitsGuests),
     { isPublic: true },

@@ -23,7 +23,11 @@ const LOOK = String.raw`() => {
   };
   const NAMING = ['id', 'class', 'name', 'data-action', 'data-cy', 'data-qa', 'data-test', 'data-testid'];
   const namesOf = (it) => [it, ...(it.parentElement?.childElementCount === 1 ? [it.parentElement] : [])]
-    .flatMap((element) => NAMING.map((name) => element.getAttribute(name) ?? ''))
+    // An id may end in a variant, as in "nav-login-mobile".
+    .flatMap((element) => [
+      element.getAttribute('id')?.replace(/-[a-z]+$/, ''),
+      ...NAMING.map((name) => element.getAttribute(name)),
+    ])
     .join(' ').replace(/([a-z])([A-Z])/g, '$1-$2');
   const addressOf = (it) => it.getAttribute('href') ?? it.getAttribute('action') ?? it.getAttribute('formaction') ?? '';
   const controls = all('a, button, form[action], [role=button], [role=menuitem], input[type=submit]')
