@@ -41,6 +41,7 @@ export function warnOfRival({ api, settings }: Parts, failed: StorageState): voi
   api.warn(
     `Another process has replaced a login that worked at ${host} with one that does not work here. If several jobs ` +
       "each run their own app at this address, they keep replacing each other's login: " +
-      'give each job a name of its own.',
+      'give each job a name of its own. Within one job, the cause can be a test that signs out: ' +
+      'start that test as a guest.',
   );
 }
