@@ -162,7 +162,7 @@ export const test: TestType<
         unset: _pspPlan.unset,
         isOffline: offline,
         lifetime: ofHook ?? ofTest,
-        leaseTime: () => place.ofGroup() ?? ofTest,
+        mainLeaseTime: () => place.ofGroup() ?? ofTest,
         newContext,
         // A failure ends a group early, so its last test tells the result.
         hasPassed: () =>

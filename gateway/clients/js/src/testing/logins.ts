@@ -22,8 +22,8 @@ interface Runner {
   isOffline: boolean;
   /** How long a context stays open. */
   lifetime: Lifetime;
-  /** How long an account of a pool stays leased. */
-  leaseTime(): Lifetime;
+  /** How long the account of the option `login` stays leased. Any other lease ends with its context. */
+  mainLeaseTime(): Lifetime;
   newContext(options: BrowserContextOptions): Promise<BrowserContext>;
   hasPassed(): boolean;
 }
@@ -44,16 +44,16 @@ export interface Opened {
   name: string;
 }
 
-/** A login of a pool that the running test, or a group around it, has leased. */
+/** A leased login of a pool. */
 interface Account {
-  pattern: string;
-  isMain: boolean;
-  isInUse: boolean;
-  lease: Promise<{ name: string; inside: <T>(task: () => T) => T }>;
+  name: string;
+  inside: <T>(task: () => T) => T;
+  /** The context that has shown that the account works. */
+  first: Kept<Opened>;
 }
 
-/** A worker runs one test at a time, so each of these is available to the running test. */
-const accounts = new Set<Account>();
+/** Those of the option `login`, by their pools. A worker runs one test at a time, so the running test may use each. */
+const mainAccounts = new Map<string, Promise<Account>>();
 
 export const isPool = ({ name }: { name: unknown }): boolean => typeof name === 'string' && name.endsWith('*');
 
@@ -66,47 +66,44 @@ export class TestLogins {
     const url = login.url !== undefined && baseURL ? new URL(login.url, baseURL).href : login.url;
     const options = { ...login, url, save: login.save ?? 'rotations', context: this.runner.options };
     if (!isPool({ name })) return this.#use(name, options, wanted);
-    const account = [...accounts].find(
-      ({ pattern, isMain, isInUse }) => pattern === name && isMain === wanted.isMain && (isMain || !isInUse),
-    );
-    return account ? this.#useAgain(account, options, wanted) : this.#lease(options, wanted);
+    if (!wanted.isMain) return (await this.#lease(this.runner.lifetime, options, wanted)).first;
+    const account = mainAccounts.get(name);
+    return account ? this.#useAgain(await account, options, wanted) : this.#leaseMain(options, wanted);
   }
 
-  /** The first context shows whether an account works. The lease may outlast that context. */
-  async #lease(options: LeaseOptions<Page>, wanted: Wanted): Promise<Kept<Opened>> {
+  async #lease(leaseTime: Lifetime, options: LeaseOptions<Page>, wanted: Wanted): Promise<Account> {
     const { sharing } = connected();
-    const pattern = wanted.login.name;
-    const leaseTime = this.runner.leaseTime();
-    const leased = leaseTime.keep<Awaited<Account['lease']> & { first: Kept<Opened> }>((keep, signal) =>
-      leasing(sharing, { pattern, options, signal }, async (name, its, begin) => {
+    const { value } = await leaseTime.keep<Account>((keep, signal) =>
+      leasing(sharing, { pattern: wanted.login.name, options, signal }, async (name, its, begin) => {
         const first = await this.#use(name, its, wanted);
         begin();
         await keep({ name, first, inside: sharing.reentry(name) });
       }),
     );
-    const lease = leased.then(({ value }) => value);
-    const account = { pattern, isMain: wanted.isMain, isInUse: false, lease };
-    accounts.add(account);
-    leaseTime.defer(() => accounts.delete(account));
-    this.#occupy(account);
+    return value;
+  }
+
+  /** The lease may outlast its first context. */
+  async #leaseMain(options: LeaseOptions<Page>, wanted: Wanted): Promise<Kept<Opened>> {
+    const pattern = wanted.login.name;
+    const leaseTime = this.runner.mainLeaseTime();
+    const account = this.#lease(leaseTime, options, wanted);
+    const forget = () => {
+      if (mainAccounts.get(pattern) === account) mainAccounts.delete(pattern);
+    };
+    mainAccounts.set(pattern, account);
+    leaseTime.defer(forget);
     try {
-      return (await lease).first;
+      return (await account).first;
     } catch (error) {
-      accounts.delete(account);
+      forget();
       throw error;
     }
   }
 
-  async #useAgain(account: Account, options: LeaseOptions<Page>, wanted: Wanted): Promise<Kept<Opened>> {
-    this.#occupy(account);
-    const { name, inside } = await account.lease;
+  #useAgain({ name, inside }: Account, options: LeaseOptions<Page>, wanted: Wanted): Promise<Kept<Opened>> {
     const { login } = options;
     return inside(() => this.#use(name, { ...options, login: login && ((page: Page) => login(page, name)) }, wanted));
-  }
-
-  #occupy(account: Account): void {
-    account.isInUse = true;
-    this.runner.lifetime.defer(() => (account.isInUse = false));
   }
 
   #use(name: string, options: object, { context: given, settings }: Wanted): Promise<Kept<Opened>> {
