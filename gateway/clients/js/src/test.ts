@@ -71,6 +71,7 @@ interface Internal {
 type Planned = Pick<Internal & PlaywrightTestOptions, '_pspPlan' | 'contextOptions'>;
 
 const withName = (login: string | TestLogin) => (typeof login === 'string' ? { name: login } : login);
+const fileOf = (testInfo: TestInfo) => relative(process.cwd(), testInfo.file);
 
 /** The test's login, unless its storage state wins. */
 function unlessOverridden(
@@ -124,7 +125,7 @@ export const test: TestType<
     async ({ login: given, storageState }, use, testInfo) => {
       const login = given ? unlessOverridden(withName(given), storageState, testInfo) : undefined;
       const identity = login && !isPool(login) ? await storedIdentity(login.name) : undefined;
-      noteTest(login && { name: login.name, file: relative(process.cwd(), testInfo.file) });
+      noteTest(login && { name: login.name, file: fileOf(testInfo) });
       await use({ login, identity, unset: [] });
       noteTest(undefined);
     },
@@ -184,6 +185,20 @@ export const test: TestType<
       await end();
     },
     { scope: 'test', timeout: FIXTURE_TIMEOUT_MS },
+  ],
+  // `loggedInRequest` replaces this fixture, and only tests that use `request` run it.
+  request: [
+    ({ request, _pspPlan: { login } }, use, testInfo) => {
+      if (login) {
+        warnOnce(
+          `${fileOf(testInfo)}: the fixture \`request\` does not get the login "${login.name}". ` +
+            'Add `test.use({ request: loggedInRequest })`. For a guest, set an empty `storageState`. ' +
+            'In `beforeAll`, use `(await openLogin()).context.request`.',
+        );
+      }
+      return use(request);
+    },
+    { scope: 'test', box: true },
   ],
   loginName: ({ context, _pspPlan }, use) => use(context && _pspPlan.name),
   openLogin: ({ login: main, _pspLogins }, use, testInfo) =>
