@@ -32,6 +32,10 @@ class Marker:
         return self.names[0]
 
     @property
+    def depth(self) -> int:
+        return len(scopes_of(self.node))
+
+    @property
     def options(self) -> dict[str, Any]:
         return {name: value for name, value in self.mark.kwargs.items() if name != "name"}
 
@@ -49,6 +53,11 @@ def marker_of(node: Any) -> Marker | None:
     """The closest marker of a test, or of the class or module that a fixture lasts for."""
     found = (Marker(mark, owner) for owner, mark in node.iter_markers_with_node() if _is_ours(mark, node.config))
     return next(found, None)
+
+
+def depth_of_fixture(fixture: Any, item: Any) -> int:
+    """The depth of the module or class that defines a fixture of a test. A conftest.py and a plugin have 0."""
+    return max((len(scopes_of(it)) for it in scopes_of(item) if it.nodeid == fixture.baseid), default=0)
 
 
 def scopes_of(node: Any) -> list[Any]:

@@ -12,7 +12,8 @@ from typing import Any
 import pytest
 
 from .._sharing.options import OwnSettings
-from .markers import scopes_of
+from .folders import has_all_tests
+from .markers import depth_of_fixture, scopes_of
 
 CALL = math.inf
 """The depth of a call in a test."""
@@ -43,8 +44,8 @@ class Layer:
 
     depth: float
     options: Mapping[str, Any]
-    is_common: bool = False
-    """Whether all tests and runs have them."""
+    folder: str | None = None
+    """The folder whose tests have them in all runs, if there is one. It is empty for a plugin."""
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -71,14 +72,12 @@ class ContextArguments:
         wider = self._layers_of(request.getfixturevalue(_ARGS)) if _ARGS in fixture.argnames else []
         inherited = _merged(wider)
         changes = {name: value.get(name) for name in {*value, *inherited} if value.get(name) != inherited.get(name)}
-        # A conftest.py and a plugin are no scope.
-        places = [it for it in scopes_of(item) if it.nodeid == fixture.baseid]
-        places += [node for node, mark in item.iter_markers_with_node("parametrize") if _ARGS in str(mark.args[:1])]
-        depth = max((len(scopes_of(it)) for it in places), default=0)
+        places = [node for node, mark in item.iter_markers_with_node("parametrize") if _ARGS in str(mark.args[:1])]
+        depth = max([depth_of_fixture(fixture, item), *(len(scopes_of(it)) for it in places)])
         # pytest-playwright's own definition, the first one, has the device of this run.
         has_device = not wider and request.config.getoption("--device", None)
-        is_common = depth == 0 and fixture.scope == "session" and not hasattr(request, "param") and not has_device
-        arguments = _Arguments(value, [*wider, Layer(depth, changes, is_common)])
+        is_constant = depth == 0 and fixture.scope == "session" and not hasattr(request, "param") and not has_device
+        arguments = _Arguments(value, [*wider, Layer(depth, changes, fixture.baseid if is_constant else None)])
         self._active.append(arguments)
         request.addfinalizer(lambda: self._active.remove(arguments))
 
@@ -88,15 +87,16 @@ class ContextArguments:
             return self._layers_of(request.getfixturevalue(_ARGS))
         return []
 
-    def _layers_of(self, value: Mapping[str, Any] | None) -> list[Layer]:
+    def _layers_of(self, value: object) -> list[Layer]:
         known = (it.layers for it in reversed(self._active) if it.value is value)
-        return next(known, [Layer(0, value or {})])
+        return next(known, [Layer(0, value if isinstance(value, Mapping) else {})])
 
 
 class Settings:
     """The options for the contexts of a test, or of a fixture that lasts longer."""
 
     def __init__(self, node: Any, fixtures: list[Layer]) -> None:
+        self._config = node.config
         self._fixtures = fixtures
         marks = node.iter_markers_with_node(_ARGS)
         self._markers = [Layer(len(scopes_of(owner)), mark.kwargs) for owner, mark in marks]
@@ -105,6 +105,10 @@ class Settings:
     @property
     def options(self) -> dict[str, Any]:
         return _merged(self._down_to(CALL))
+
+    def has_own_state(self, given: Mapping[str, Any]) -> bool:
+        """Whether a call names a storage state other than the configured one."""
+        return given.get("storage_state") not in (None, self.options.get("storage_state"))
 
     def add_call(self, depth: float, given: Mapping[str, Any]) -> None:
         """Adds the arguments of a call that makes a context, except those that it only passes on."""
@@ -135,8 +139,12 @@ class Settings:
         reaching = {name: value for name, value in self.options.items() if name not in _EMULATION}
         emulation = {name: value for name, value in _merged(layers).items() if name in _EMULATION}
         for_login = {name: it for name, it in (reaching | emulation).items() if not name.startswith(_NOT_FOR_LOGIN)}
-        private = _merged([it for it in layers if not it.is_common])
+        private = _merged([it for it in layers if not self._is_common(it)])
         return OwnSettings(for_login, [part for name, part in _IDENTITY.items() if name in private])
+
+    def _is_common(self, layer: Layer) -> bool:
+        """Whether all tests and runs have its options."""
+        return layer.folder is not None and has_all_tests(self._config, layer.folder)
 
     def _down_to(self, depth: float) -> list[Layer]:
         """pytest-playwright applies only the closest marker."""
