@@ -1,4 +1,4 @@
-// The fixtures honor a test's settings, or warn. Each runner runs the suite `settings` of the folder `fixtures` once.
+// The fixtures honor a test's settings, or warn. Each runner runs its suites of the folder `fixtures` once.
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -18,10 +18,12 @@ const PYTEST_FLAGS = ['--tb=short', '-v', '-ppytest_bdd.plugin', '-pleftover'];
 
 /** The runs of each runner, with the number of their tests. pytest can record videos only of a whole run. */
 const RUNS = {
-  'Playwright Test': [{ flags: ['--config=settings.config.mjs'], passed: 32 }],
+  'Playwright Test': [{ flags: ['--config=settings.config.mjs'], passed: 36 }],
   pytest: [
-    { flags: PYTEST_FLAGS, only: 'not filmed', passed: 29 },
-    { flags: [...PYTEST_FLAGS, '--video=on'], only: 'filmed', passed: 1 },
+    { flags: PYTEST_FLAGS, only: 'not filmed', passed: 43 },
+    { suite: 'unmarked', passed: 7 },
+    { suite: 'folders/mobile/test_phone', passed: 2 },
+    { flags: [...PYTEST_FLAGS, '-pswiss', '--video=on'], only: 'filmed', passed: 1 },
   ],
 };
 
@@ -43,6 +45,12 @@ for (const runner of RUNNERS) {
     const warnings = () => results.flatMap(({ output }) => output.match(/(?<=PSPWarning: ).*/g) ?? []);
     const warningsWith = (text) => [...new Set(warnings().filter((warning) => warning.includes(text)))];
 
+    async function identityOf(name) {
+      const headers = { Authorization: `Bearer ${cluster.env.PSP_API_KEY}` };
+      const address = `${cluster.env.PSP_ENDPOINT}/api/v2/sessions/@${name}?format=playwright&whole=true`;
+      return (await (await fetch(address, { headers })).json()).browserContext;
+    }
+
     /** Stores what a job does that has its own copy of the app at the same address. */
     function logInAsOtherJob() {
       const { cookies, origins } = otherApp.stateOf('bob');
@@ -59,18 +67,21 @@ for (const runner of RUNNERS) {
         if (event === EVENTS.LOG_OUT) site.logOut(user);
         if (event === EVENTS.OTHER_JOB) await logInAsOtherJob();
       };
-      const fileOf = (user) => JSON.stringify({ cookies: site.stateOf(user).cookies, origins: [] });
+      const cookiesOf = (user) => site.stateOf(user).cookies.map((cookie) => ({ ...cookie, secure: false }));
+      const fileOf = (user) => JSON.stringify({ cookies: cookiesOf(user), origins: [] });
       const files = {
         'leftover.json': fileOf('leftover'),
         'viewer.json': fileOf('viewer'),
         'empty.json': '{"cookies": [], "origins": []}',
+        'pytest.ini': '',
+        'folders/test_desktop.py': '',
       };
       const downloads = await withFfmpeg(cluster.folder);
       const env = { ...cluster.env, ...EVENTS, SITE: site.url, PLAYWRIGHT_BROWSERS_PATH: downloads };
       for (const run of RUNS[runner]) {
         results.push({
           ...run,
-          ...(await runSuite(runner, cluster.folder, { ...run, suite: 'settings', files, env })),
+          ...(await runSuite(runner, cluster.folder, { suite: 'settings', ...run, files, env })),
         });
       }
     });
@@ -82,18 +93,14 @@ for (const runner of RUNNERS) {
     });
 
     test('runs each test as the user that it names', () => {
-      for (const { output, passed } of results) {
-        assert.ok(output.includes(` ${passed} passed`) && !output.includes(' ended with '), output);
-      }
+      const hasPassed = ({ output, passed }) =>
+        output.includes(` ${passed} passed`) && !output.includes(' ended with ');
+      const failures = results.filter((result) => !hasPassed(result)).map(({ output }) => output);
+      assert.equal(failures.length, 0, failures.join('\n'));
       assert.equal(site.reuses, 0);
     });
 
     test('stores only the identity that all tests have', async () => {
-      const identityOf = async (name) => {
-        const headers = { Authorization: `Bearer ${cluster.env.PSP_API_KEY}` };
-        const address = `${cluster.env.PSP_ENDPOINT}/api/v2/sessions/@${name}?format=playwright&whole=true`;
-        return (await (await fetch(address, { headers })).json()).browserContext;
-      };
       assert.equal((await identityOf('ended')).timezoneId, 'Europe/Paris');
       assert.notEqual((await identityOf('filmed')).locale, 'de-CH');
       for (const name of ['narrower', 'beside', 'created']) {
@@ -104,11 +111,29 @@ for (const runner of RUNNERS) {
     test('warns of each setting that has no effect', () => {
       assert.notDeepEqual(warningsWith('replaces the storage state'), []);
       assert.equal(warningsWith('runs logged out').length, 1);
-      if (runner === 'pytest') assert.match(warningsWith('The fixture `page`').join('\n'), /^[^\n]*"viewer"[^\n]*$/);
     });
+
+    if (runner === 'pytest') {
+      test('warns of each page that lacks the login of its marker', () => {
+        const names = warningsWith('The fixture `page`').map((warning) => /"(.*)"/.exec(warning)[1]);
+        assert.deepEqual(names.sort(), ['qa.1', 'viewer']);
+      });
+
+      test('stores the identity of a conftest.py only if that covers all tests of the project', async () => {
+        const identity = await identityOf('phone');
+        assert.equal(identity.timezoneId, 'Europe/Rome');
+        assert.doesNotMatch(JSON.stringify(identity), /iPhone|ja-JP/);
+      });
+    } else {
+      test('warns once that `request` has no login', () => {
+        const found = warnings().filter((warning) => warning.includes('loggedInRequest'));
+        assert.match(found.join('\n'), /^settings\.spec\.mjs: [^\n]*"admin"[^\n]*$/);
+      });
+    }
 
     test('advises separate names only if another job has replaced the login', () => {
       assert.match(warningsWith('a name of its own').join('\n'), /^Session "jobs": [^\n]*127\.0\.0\.1[^\n]*$/);
+      assert.match(warningsWith('a name of its own')[0], /signs out/);
     });
 
     test('records one video of a test with `check`', async () => {

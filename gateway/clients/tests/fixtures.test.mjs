@@ -41,7 +41,7 @@ test('pytest says why a login has failed, without its password', RARE, async (t)
   const env = { ...cluster.env, SITE: site.url, PASSWORD: site.password };
   const flags = ['--tb=long', '--showlocals', '-vv', '--junitxml=junit.xml'];
   const { cwd, output } = await runSuite('pytest', cluster.folder, { suite: 'failures', flags, env });
-  assert.match(output, /3 failed.* 2 errors/, output);
+  assert.match(output, /4 failed, 1 passed.* 4 errors/, output);
   for (const text of [output, await readFile(join(cwd, 'junit.xml'), 'utf8')]) {
     assert.deepEqual(text.split('\n').filter((line) => line.includes(site.password)), []);
     assert.match(text, /line \d+, in misses_the_field.*Element is not an.*fill\("\*+"\).*no form/s);

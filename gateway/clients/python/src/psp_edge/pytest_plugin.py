@@ -1,6 +1,6 @@
 """pytest with a shared login: a test with `@pytest.mark.psp_login("shop")` runs inside `PSP.use`.
 
-`context`, `page` and `new_context` of pytest-playwright get the login, and so does your own `page` or `context`.
+`context` and `page` get the login, also if they are your own. So does `new_context` in a test that uses neither.
 Other tests need neither Playwright nor a cluster.
 A name such as "qa.*" leases a login of that pool. `save` defaults to "rotations".
 The marker `login` does the same, unless the project registers a marker of that name itself.
@@ -38,9 +38,10 @@ def pytest_runtest_setup(item: Any) -> None:
 def pytest_fixture_setup(fixturedef: Any, request: Any) -> Generator[None, Any, None]:
     """Follows the fixtures that make contexts, or have their options."""
     contexts = _contexts(request.config)
-    with contexts.setting_up(request):
+    with contexts.setting_up(fixturedef, request):
         outcome = yield
     if outcome.excinfo:
+        contexts.reports.note_fixture_error(outcome.excinfo[1])
         return
     value = outcome.get_result()
     adapted = contexts.adapt(fixturedef, request, value)
@@ -71,7 +72,10 @@ def psp_login_name(request: Any, _psp_login: None, context: Any) -> str | None:
 
 @pytest.fixture
 def psp_open_login(request: Any, new_context: Callable[[], Any]) -> Iterator[Callable[..., tuple[Any, str]]]:
-    """A function with the marker's arguments. It opens one more context, and returns that and its login's name."""
+    """A function with the marker's arguments. It opens one more context, and returns that and its login's name.
+
+    Without a name, it opens the login of the test's marker.
+    """
     contexts = _contexts(request.config)
     with ExitStack() as opened:
-        yield lambda name, **options: opened.enter_context(contexts.open(request, name, options, new_context))
+        yield lambda name=None, **options: opened.enter_context(contexts.open(request, name, options, new_context))

@@ -6,23 +6,37 @@ A test of pytest-bdd asks for its fixtures only while it runs. So the plugin fol
 import warnings
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
-from .._errors import PSPWarning
+from .._errors import PSPError, PSPWarning
+from .browsers import Browsers, call_new_context
 from .logins import Logins, Wanted
-from .markers import Marker, marker_of, scopes_of
+from .markers import Marker, depth_of_fixture, marker_of
 from .reports import Reports
 from .settings import CALL, ContextArguments, Settings
+
+_MAIN_FIXTURES = ("page", "context")
 
 
 @dataclass(frozen=True, repr=False)
 class _Origin:
-    """Where the login of a context comes from. Without a marker, the test has chosen it in a call."""
+    """Where the login of a context comes from. Without a marker, the test has chosen it in a call.
+
+    With a marker and without a name, a storage state has won over that marker.
+    """
 
     marker: Marker | None = None
     name: str | None = None
+
+
+@dataclass(frozen=True, repr=False)
+class _Setup:
+    """A fixture that is being set up."""
+
+    fixture: Any
+    request: Any
 
 
 def _origin_of(context: Any) -> _Origin | None:
@@ -34,20 +48,17 @@ def _with_origin(context: Any, origin: _Origin) -> Any:
     return context
 
 
-def _noted(context: Any, given: Mapping[str, Any]) -> Any:
-    """A call that names a storage state has chosen the context's user."""
-    return _with_origin(context, _Origin()) if given.get("storage_state") else context
-
-
 def _warn(warning: str) -> None:
     warnings.warn(warning, PSPWarning, stacklevel=2)
 
 
-def _has_own_state(given: Mapping[str, Any], settings: Settings) -> bool:
-    """Whether a call names a storage state other than the configured one. The package's own calls name `None`."""
-    if "storage_state" not in given:
-        return False
-    return given["storage_state"] is None or given["storage_state"] != settings.options.get("storage_state")
+def _is_beside_main_fixture(test_request: Any, caller: Any) -> bool:
+    """Whether a test uses a `page` or `context` that is not built on the fixture which calls."""
+    used = set(_MAIN_FIXTURES) & set(test_request.fixturenames)
+    while caller:
+        used.discard(caller.fixturename)
+        caller = getattr(caller, "_parent_request", None)
+    return bool(used)
 
 
 class Contexts:
@@ -57,19 +68,22 @@ class Contexts:
         self.reports = Reports()
         self._logins = Logins(self.reports)
         self._arguments = ContextArguments()
+        self._browsers = Browsers(self._own_context)
         self._item: Any = None
         self._test_request: Any = None
-        self._requests: list[Any] = []
-        """Those of the fixtures that are being set up, the innermost last."""
+        self._setups: list[_Setup] = []
+        """The fixtures that are being set up, the innermost last."""
         self._lasting: dict[str, Any] = {}
         """The values of the fixtures `page` and `context`, if they last longer than a test."""
         self._is_making = False
         """Set while the plugin lets a context be made."""
+        self._has_warned_of_guest = False
 
     def begin(self, item: Any) -> None:
         """Notes the test whose fixtures are set up next."""
         self._item = item
         self._test_request = None
+        self._has_warned_of_guest = False
         self.reports.has_secrets = False
 
     @contextmanager
@@ -77,6 +91,9 @@ class Contexts:
         """Surrounds a test. If that is known to need pytest-playwright's `context`, it logs that in."""
         self._test_request = request
         marker = marker_of(request.node)
+        # The login of a class or module may have been opened for an earlier test.
+        if marker and marker.options.get("create") and self._lasting:
+            self.reports.has_secrets = True
         with ExitStack() as stack:
             if marker and {"context", "browser_context_args"} <= set(request.fixturenames):
                 self._log_in_fixture(request, marker, stack)
@@ -86,28 +103,34 @@ class Contexts:
         self._test_request = None
 
     @contextmanager
-    def setting_up(self, request: Any) -> Iterator[None]:
+    def setting_up(self, fixture: Any, request: Any) -> Iterator[None]:
         """Surrounds the setup of a fixture."""
-        self._requests.append(request)
+        self._watch_browsers()
+        self._setups.append(_Setup(fixture, request))
         try:
             yield
         finally:
-            self._requests.pop()
+            self._setups.pop()
 
     def adapt(self, fixture: Any, request: Any, value: Any) -> Any:
-        """Returns what tests get for the value of a fixture."""
+        """Returns what tests get for the value of a fixture. Without a marker, that is the unchanged value."""
         name = fixture.argname
-        if name == "browser_context_args" and isinstance(value, Mapping):
+        if name == "browser_context_args" and self._item and isinstance(value, Mapping):
             self._arguments.note(fixture, request, self._item, value)
         elif name == "_artifacts_recorder":
             self._logins.recorder = value
-        elif name == "browser" and hasattr(value, "_sync"):
-            self._watch(value)
-        elif name == "new_context" and fixture.func.__module__.startswith("pytest_playwright."):
+        elif name == "browser":
+            self._browsers.note(value)
+            self._watch_browsers()
+        elif (
+            name == "new_context"
+            and marker_of(request.node)
+            and fixture.func.__module__.startswith("pytest_playwright.")
+        ):
             stack = ExitStack()
             request.addfinalizer(stack.close)
             return partial(self._new_context, request, stack, value)
-        elif name in ("page", "context") and request.scope != "function":
+        elif name in _MAIN_FIXTURES and request.scope != "function":
             self._lasting[name] = value
             request.addfinalizer(lambda: self._lasting.pop(name, None))
         elif name == "page":
@@ -119,12 +142,20 @@ class Contexts:
         return (_origin_of(context) or _Origin()).name
 
     @contextmanager
-    def open(self, request: Any, name: str, options: dict[str, Any], make: Callable[[], Any]) -> Iterator[Any]:
-        """Its block gets a context with another login than the marker's, and the name of that."""
+    def open(self, request: Any, name: str | None, options: dict[str, Any], make: Callable[[], Any]) -> Iterator[Any]:
+        """Its block gets one more context, and the name of its login. The default is the marker's login."""
+        depth = CALL
+        if name is None:
+            marker = marker_of(request.node)
+            if not marker:
+                raise PSPError("`psp_open_login` has no login to open: pass a name, or add the marker `psp_login`.")
+            name = marker.name
+            options = {**marker.options, **options}
+            depth = marker.depth
         wanted = Wanted(
             name=name,
             options=options,
-            depth=CALL,
+            depth=depth,
             settings=self._settings(request),
             node=request.node,
             browser=request.getfixturevalue("browser"),
@@ -132,6 +163,17 @@ class Contexts:
         )
         with self._logins.open(wanted) as (context, opened):
             yield _with_origin(context, _Origin(name=opened)), opened
+
+    def _watch_browsers(self) -> None:
+        if self._item and marker_of(self._item):
+            self._browsers.watch()
+
+    def _caller(self) -> Any:
+        """The request of the fixture or test that is running."""
+        return self._setups[-1].request if self._setups else self._test_request
+
+    def _depth_of_caller(self) -> float:
+        return depth_of_fixture(self._setups[-1].fixture, self._item)
 
     def _settings(self, request: Any) -> Settings:
         return Settings(request.node, self._arguments.layers_for(request))
@@ -146,7 +188,7 @@ class Contexts:
 
     def _applies(self, marker: Marker, settings: Settings) -> bool:
         """Whether a marker wins over the storage state."""
-        state_wins, warning = settings.choose_state(len(scopes_of(marker.node)), marker.name)
+        state_wins, warning = settings.choose_state(marker.depth, marker.name)
         if warning:
             _warn(warning)
         return not state_wins
@@ -157,20 +199,22 @@ class Contexts:
         # A project's own fixtures may read a marker `login` that it has not registered.
         if not marker or (marker.mark.name == "login" and len(marker.names) != 1):
             return None
-        return marker if self._applies(marker, self._settings(request)) else None
+        return marker
 
-    def _log_in(
-        self, request: Any, marker: Marker, settings: Settings, browser: Any, make: Callable[[], Any], stack: ExitStack
-    ) -> Any:
-        wanted = Wanted(
+    def _wanted(
+        self, request: Any, marker: Marker, settings: Settings, browser: Any, make: Callable[[], Any]
+    ) -> Wanted:
+        return Wanted(
             name=marker.name,
             options=marker.options,
-            depth=len(scopes_of(marker.node)),
+            depth=marker.depth,
             settings=settings,
             node=request.node,
             browser=browser,
             make_context=partial(self._make, make),
         )
+
+    def _log_in(self, marker: Marker, wanted: Wanted, stack: ExitStack) -> Any:
         context, name = stack.enter_context(self._logins.open(wanted))
         return _with_origin(context, _Origin(marker, name))
 
@@ -184,64 +228,75 @@ class Contexts:
             self._check_context("context", marker, self._lasting["context"])
             return
         browser = request.getfixturevalue("browser")
-        self._log_in(request, marker, settings, browser, lambda: request.getfixturevalue("context"), stack)
+        wanted = self._wanted(request, marker, settings, browser, lambda: request.getfixturevalue("context"))
+        self._log_in(marker, replace(wanted, state_wins=partial(self._state_of_call_wins, request, marker)), stack)
+
+    def _state_of_call_wins(self, request: Any, marker: Marker, given: Mapping[str, Any]) -> bool:
+        """For a call of the fixture that is being set up."""
+        settings = self._settings(request)
+        if not settings.has_own_state(given):
+            return False
+        settings.add_call(self._depth_of_caller(), given)
+        return not self._applies(marker, settings)
 
     def _new_context(self, request: Any, stack: ExitStack, original: Callable[..., Any], **given: Any) -> Any:
         """Stands in for pytest-playwright's `new_context`."""
-        make = partial(original, **given)
+        browser = request.getfixturevalue("browser")
+        make = partial(call_new_context, original, browser, given)
         marker = self._marker_for(request)
         if not marker:
             return self._make(make)
-        if "storage_state" in given:
+        caller = self._caller()
+        is_main = caller and caller.fixturename in _MAIN_FIXTURES
+        if "storage_state" in given and not is_main:
             return _with_origin(self._make(make), _Origin())
         settings = self._settings(request)
-        settings.add_call(CALL, given)
-        return self._log_in(request, marker, settings, request.getfixturevalue("browser"), make, stack)
+        settings.add_call(self._depth_of_caller() if is_main else CALL, given)
+        if not self._applies(marker, settings):
+            return _with_origin(self._make(make), _Origin(marker))
+        if not is_main and _is_beside_main_fixture(request, caller):
+            self._warn_of_guest(marker)
+            return self._make(make)
+        return self._log_in(marker, self._wanted(request, marker, settings, browser, make), stack)
 
-    def _watch(self, browser: Any) -> None:
-        if hasattr(browser, "_psp_is_watched"):
+    def _warn_of_guest(self, marker: Marker) -> None:
+        if self._has_warned_of_guest:
             return
-        browser._psp_is_watched = True
-        new_context = browser.new_context
-        new_page = browser.new_page
-
-        def watched_new_context(**given: Any) -> Any:
-            return self._own_context(browser, given) or _noted(new_context(**given), given)
-
-        def watched_new_page(**given: Any) -> Any:
-            if context := self._own_context(browser, given):
-                return context.new_page()
-            page = new_page(**given)
-            _noted(page.context, given)
-            return page
-
-        browser.new_context = watched_new_context
-        browser.new_page = watched_new_page
+        self._has_warned_of_guest = True
+        _warn(
+            f'new_context() does not get the login "{marker.name}" in a test that also uses `page` or `context`. '
+            "For one more context with the login, call `psp_open_login()`. For a guest, pass an empty `storage_state`."
+        )
 
     def _own_context(self, browser: Any, given: Mapping[str, Any]) -> Any:
-        """For a call of the browser itself: a logged-in context, if a fixture `page` or `context` calls."""
-        request = self._requests[-1] if self._requests else self._test_request
-        if not request or self._is_making or not marker_of(request.node):
-            return None
-        settings = self._settings(request)
-        marker = None if _has_own_state(given, settings) else self._marker_for(request)
+        """For a call of the browser itself: the context that the marker decides, if `page` or `context` calls."""
+        request = self._caller()
+        marker = self._marker_for(request)
         if not marker:
             return None
-        if request.fixturename not in ("page", "context"):
-            _warn(
-                f'browser.new_context() and browser.new_page() get the login "{marker.name}" only in a fixture named '
-                "`page` or `context`. Use the fixture `new_context`. For a guest, pass an empty `storage_state`."
-            )
+        settings = self._settings(request)
+        if request.fixturename not in _MAIN_FIXTURES:
+            if not settings.has_own_state(given) and self._applies(marker, settings):
+                _warn(
+                    f'browser.new_context() and browser.new_page() get the login "{marker.name}" only in a fixture '
+                    "named `page` or `context`. Call `psp_open_login()`. For a guest, pass an empty `storage_state`."
+                )
             return None
-        settings.add_call(len(scopes_of(marker.node)), given)
+
+        def make() -> Any:
+            return browser.new_context(**given)
+
+        settings.add_call(self._depth_of_caller(), given)
+        if not self._applies(marker, settings):
+            return _with_origin(self._make(make), _Origin(marker))
         stack = ExitStack()
         # It runs after the fixture's own teardown, which may still need the context.
         request.addfinalizer(stack.close)
-        return self._log_in(request, marker, settings, browser, lambda: browser.new_context(**given), stack)
+        return self._log_in(marker, self._wanted(request, marker, settings, browser, make), stack)
 
     def _check_page(self, request: Any, page: Any) -> None:
-        marker = self._marker_for(request) if hasattr(page, "_impl_obj") else None
-        if marker:
+        marker = self._marker_for(request)
+        if marker and hasattr(page, "_impl_obj") and self._applies(marker, self._settings(request)):
             self._check_context("page", marker, getattr(page, "context", None))
 
     def _check_context(self, fixture: str, marker: Marker, context: Any) -> None:

@@ -1,6 +1,6 @@
 """Opens the logins of tests. Each is a `use` whose block lasts as long as a fixture."""
 
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any
@@ -38,6 +38,8 @@ class Wanted:
     """The test, class or module that the context lasts for."""
     browser: Any
     make_context: Callable[[], Any]
+    state_wins: Callable[[Mapping[str, Any]], bool] | None = None
+    """Gets the arguments of each `browser.new_context` that `make_context` calls, if they are not known before."""
 
 
 @dataclass(repr=False)
@@ -60,21 +62,29 @@ def _options_for(wanted: Wanted) -> UseOptions:
     return UseOptions(**options, context=context, own=own)
 
 
-def _with_identity(psp: PSP, name: str, wanted: Wanted) -> Any:
-    """A context takes an identity only when it is made. `use` reports a login that cannot be loaded."""
+def _with_identity(psp: PSP, name: str, wanted: Wanted) -> tuple[Any, bool]:
+    """Returns the context, and whether its own storage state has won.
+
+    A context takes an identity only when it is made. `use` reports a login that cannot be loaded.
+    """
     identity: Identity = {}
     with suppress(PSPError):
         identity = identity_of(drive(psp._browsers.stored(name)))
     identity.pop("viewport", None)
     original = wanted.browser.new_context
+    with_own_state: list[Any] = []
 
     def new_context(**own: Any) -> Any:
+        if wanted.state_wins and wanted.state_wins(own):
+            with_own_state.append(original(**own))
+            return with_own_state[-1]
         # The file of a state that the login replaces may be gone.
         return original(**{"service_workers": "block", **context_options(identity, own), "storage_state": None})
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(wanted.browser, "new_context", new_context)
-        return wanted.make_context()
+        context = wanted.make_context()
+    return context, context in with_own_state
 
 
 class Logins:
@@ -88,8 +98,8 @@ class Logins:
         """Those of markers, by their pools."""
 
     @contextmanager
-    def open(self, wanted: Wanted) -> Iterator[tuple[Any, str]]:
-        """Its block gets the context and the name of its login."""
+    def open(self, wanted: Wanted) -> Iterator[tuple[Any, str | None]]:
+        """Its block gets the context and the name of its login, or `None` if a storage state has won."""
         reports = self._reports
         had_secrets = reports.has_secrets
         # The options may have a password, so any failure outside the test's own work could show it.
@@ -102,7 +112,12 @@ class Logins:
                 name = stack.enter_context(self._account(psp, wanted, options))
                 if login := options.login:
                     options = replace(options, login=lambda page: login(page, name))
-            context = _with_identity(psp, name, wanted)
+            context, has_own_state = _with_identity(psp, name, wanted)
+            if has_own_state:
+                stack.close()
+                reports.has_secrets = had_secrets
+                yield context, None
+                return
             stack.enter_context(self._without_own_videos(context))
             using = psp._sharing.use(name, Lent(wanted.browser, context), options, wanted.options.get("lock"))
             with suppress(_NotPassedError), Blocking(using):

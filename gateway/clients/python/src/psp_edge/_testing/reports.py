@@ -10,6 +10,8 @@ _TYPED = re.compile(r'(?<=\b(?:fill|type)\(").*(?="\))|(?<= value=")[^"\n]*')
 """Playwright's call log quotes typed text, and the attributes of the field."""
 _FIELD = re.compile(r"^(.*?)- '?textbox\b.*(?:\n\1 .*)*", re.MULTILINE)
 """A failed `expect` has a snapshot of the page, with the content of each field."""
+_HAS_SECRETS = "_psp_has_secrets"
+"""The attribute that tags an error which could show a password."""
 
 
 def _without_secrets(error: BaseException) -> str:
@@ -29,6 +31,11 @@ class Reports:
         self.has_secrets = False
         """Whether a failure of the running test could show a password."""
 
+    def note_fixture_error(self, error: BaseException) -> None:
+        """pytest raises the error of a class's or module's fixture again for each later test."""
+        if self.has_secrets:
+            vars(error)[_HAS_SECRETS] = True
+
     def note(self, item: Any, call: Any, report: Any) -> None:
         """Takes the report of one phase of a test, and may change it."""
         item._psp_has_passed = report.when == "call" and report.passed
@@ -36,7 +43,9 @@ class Reports:
             for node in item.listchain():
                 node._psp_has_passed = False
         # The report of a skipped test is a tuple, without a traceback.
-        if call.excinfo and self.has_secrets and not isinstance(report.longrepr, tuple):
+        if not call.excinfo or isinstance(report.longrepr, tuple):
+            return
+        if self.has_secrets or _HAS_SECRETS in vars(call.excinfo.value):
             report.longrepr = _without_secrets(call.excinfo.value)
 
     def has_passed(self, node: Any) -> bool:
