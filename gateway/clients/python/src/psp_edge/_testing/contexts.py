@@ -229,7 +229,10 @@ class Contexts:
             return
         browser = request.getfixturevalue("browser")
         wanted = self._wanted(request, marker, settings, browser, lambda: request.getfixturevalue("context"))
-        self._log_in(marker, replace(wanted, state_wins=partial(self._state_of_call_wins, request, marker)), stack)
+        wanted = replace(wanted, state_wins=partial(self._state_of_call_wins, request, marker))
+        context = self._log_in(marker, wanted, stack)
+        # The context may outlast the test, but this login does not.
+        stack.callback(delattr, context, "_psp_origin")
 
     def _state_of_call_wins(self, request: Any, marker: Marker, given: Mapping[str, Any]) -> bool:
         """For a call of the fixture that is being set up."""
