@@ -128,6 +128,15 @@ test('an agent that began earlier does not replace a selector with its own page'
   assert.deepEqual(await ownCheck(), { url: shop.url('/konto'), until: '#konto' });
 });
 
+test('another page keeps the selector if it has that, and otherwise warns', RARE, async (t) => {
+  const { shop, check, ownCheck } = await loggedIn(t);
+  await check('--url', shop.url('/konto'), '--until', '#konto').ends(0);
+  await check('--url', shop.url('/bestellungen')).ends(0, /works at/);
+  shop.member['/preise'] = page(WELCOME);
+  await check('--url', shop.url('/preise')).ends(0, /lacks the stored selector "#konto"/);
+  assert.deepEqual(await ownCheck(), { url: shop.url('/preise') });
+});
+
 test("a sign-in page's own POST is no sign-in", RARE, async (t) => {
   for (const [path, headers] of [
     ['/api/login/options', {}],
@@ -152,6 +161,8 @@ test('a page keeps its query, except for what looks like a secret', RARE, async 
   await check().ends(0, /works at/);
   await visit('/index.php?titel=Spezial:Kennwort');
   assert.equal(await health(), 'ok');
+  shop.isLive = false;
+  assert.ok((await check().ends(1)).includes(` "${shop.url(path)}"\``));
 
   const learned = await loggedIn(t);
   await learned.visit('/index.php?route=konto&add-to-cart=12');
@@ -199,6 +210,7 @@ test('`check` leaves the health at a bare 401, also if no agent has passed the g
   shop.gate = () => ({ status: 401, body: 'Nein' });
   await check().ends(4, /status 401.*--context/);
   await check('--context', '{"extraHttpHeaders": {"X-Tor": "hush"}}').ends(2, /extraHTTPHeaders/);
+  await check('--context', '{"httpCredentials": "qa:hush"}').ends(2, /"username"/);
   assert.doesNotMatch(await check('--context', '{"hush"').ends(2, /not JSON/), /hush/);
   assert.equal(await health(), 'ok');
 });

@@ -198,7 +198,7 @@ export class ScriptedDriver extends EventEmitter {
 
   async check() {
     const url = `https://ada:secret@${SITE}/signin;jsessionid=secret?code=secret#secret`;
-    return { isLoggedIn: await this.isLoggedIn(), asked: `https://${SITE}/`, url };
+    return { isLoggedIn: await this.isLoggedIn(), asked: { url: `https://${SITE}/`, headers: {} }, url };
   }
 
   async logIn() {

@@ -13,6 +13,11 @@ export type Result = [outcome: 'ok' | 'visited' | 'skipped' | 'needs_login' | 'n
 
 const STAYS = 'Its health stays as it was.';
 
+/** A stored query has no secret. */
+function shown({ url }: Check): string {
+  return masked(url) + new URL(url).search;
+}
+
 function whatHappened({ status = 0 }: Load): string {
   return status >= 400 ? `the site responded with status ${status}` : 'the site is down or unreachable';
 }
@@ -20,21 +25,21 @@ function whatHappened({ status = 0 }: Load): string {
 /** The result of a page that a gate may have refused. */
 function keptOut(check: Check, load: Load): Result {
   const missing = missingHeaders(check, load.headers);
-  const at = `at ${masked(check.url)}`;
+  const at = `at ${shown(check)}`;
   if (missing.length > 0) {
-    const advice = 'Pass their values with --context, as extraHTTPHeaders.';
+    const advice = 'Pass their values with --context.';
     return [
       'site_down',
       `was not checked ${at}: it has worked with the headers ${missing.join(', ')}. ${STAYS} ${advice}`,
     ];
   }
-  const advice = 'If a gate needs a password or a header, pass httpCredentials or extraHTTPHeaders with --context.';
+  const advice = 'A gate may need a password or a header: pass the right ones with --context.';
   return ['site_down', `was not checked: ${whatHappened(load)} ${at}. ${STAYS} ${advice}`];
 }
 
 /** The result of the visit to one page. */
 export function resultOf(name: string, check: Check, finding: Finding | undefined): Result {
-  const at = `at ${masked(check.url)}`;
+  const at = `at ${shown(check)}`;
   const fix = fixFor(name, check.url);
   if (!finding) return ['needs_login', `has nothing for the site ${at}. ${fix}`];
   const { verdict, visit } = finding;
@@ -47,7 +52,8 @@ export function resultOf(name: string, check: Check, finding: Finding | undefine
   const isPlain = status === 200 && !refusal && sight?.hasSignIn === false && sight.hasUntil !== false;
   if ((isGated && !isPlain) || status === 403 || isUnexplained(visit.last)) return keptOut(check, visit.last);
   if (hasOutage || status > 401 || !sight) {
-    return ['site_down', `was not checked: ${whatHappened(visit.last)} ${at}. ${STAYS}`];
+    const advice = status === 404 ? ' Choose another page with --url.' : '';
+    return ['site_down', `was not checked: ${whatHappened(visit.last)} ${at}. ${STAYS}${advice}`];
   }
   if (refusal ?? (sight.hasSignIn && !sight.hidesSignOut)) {
     return ['needs_login', `seems logged out ${at}. ${STAYS} ${fix}`];

@@ -122,8 +122,7 @@ export class Checker {
       .flatMap((site) => sites.status(site).hosts.flatMap(({ check }) => check ?? []));
     if (url !== undefined) {
       const atHost = stored.find((it) => hostOf(it.url) === hostOf(url));
-      const earlier = isSamePage(url, atHost?.url) ? atHost?.until : undefined;
-      return [{ url, until: until ?? earlier, headers: atHost?.headers }];
+      return [{ url, until: until ?? atHost?.until, headers: atHost?.headers }];
     }
     if (until !== undefined && stored.length > 1) throw invalid('It has several pages: choose one with --url.');
     return stored.map((check) => ({ ...check, until: until ?? check.until }));
@@ -133,10 +132,18 @@ export class Checker {
   async #store(api: SessionApi, check: Check, { visit }: Finding): Promise<void> {
     const { url, until, context } = this.options;
     if ((url ?? until ?? context?.extraHTTPHeaders) === undefined) return;
-    if (check.until && !visit.last.sight?.hasUntil) {
-      throw invalid(`Nothing on the page matches "${check.until}". Use CSS, or put "text=" before words.`);
+    const { sight, headers } = visit.last;
+    if (until !== undefined && !sight?.hasUntil) {
+      const advice = 'If the login has not ended, correct the selector: use CSS, or put "text=" before words.';
+      throw invalid(`Nothing on the page matches "${until}". ${advice}`);
     }
-    const sites = await api.storeCheck(visit.site, { ...check, headers: visit.last.headers });
+    const isDropped = check.until !== undefined && !sight?.hasUntil;
+    if (isDropped) api.warn(`This page lacks the stored selector "${check.until}", so that is removed. Add --until.`);
+    const sites = await api.storeCheck(visit.site, {
+      url: check.url,
+      until: isDropped ? undefined : check.until,
+      headers,
+    });
     const isStored = sites?.status(visit.site).hosts.some((host) => isSamePage(check.url, host.check?.url));
     if (!isStored) api.warn('The server is too old to store this page with its query. Upgrade it, or choose another.');
   }

@@ -27,6 +27,17 @@ function parsed(text: string): unknown {
   }
 }
 
+function checkValues({ httpCredentials, extraHTTPHeaders = {} }: Record<string, unknown>): void {
+  const isText = (value: unknown) => typeof value === 'string';
+  const { username, password } = Object(httpCredentials) as Record<string, unknown>;
+  if (httpCredentials !== undefined && ![username, password].every(isText)) {
+    throw invalid('httpCredentials in --context is invalid. Write it as {"username": "NAME", "password": "VALUE"}.');
+  }
+  if (isText(extraHTTPHeaders) || !Object.values(Object(extraHTTPHeaders) as object).every(isText)) {
+    throw invalid(`extraHTTPHeaders in --context is invalid. Write it as in '${EXAMPLE}'.`);
+  }
+}
+
 /** The options in a JSON text, or in the file of that name. */
 export function contextOptionsIn(given: string): BrowserContextOptions {
   const options = parsed(textOf(given));
@@ -35,6 +46,7 @@ export function contextOptionsIn(given: string): BrowserContextOptions {
   }
   const unknown = Object.keys(options).find((name) => !OPTIONS.includes(name));
   if (unknown !== undefined) throw invalid(`--context has no option "${unknown}": use ${OPTIONS.join(', ')}.`);
+  checkValues({ ...options });
   return options;
 }
 

@@ -103,8 +103,9 @@ export function causeOf({ cause = '', url }: Pick<Sighting, 'cause' | 'url'>): s
   return plain(url ? `${what} at ${url}` : what);
 }
 
-/** An address with only characters that no shell interprets. */
+/** An address as one word that no shell interprets. */
 function shellSafe(address: string): string {
+  if (/^[\w.:/@+-]*[?#][\w.:/@+?&=#%-]*$/.test(address)) return `"${address}"`;
   const page = address.replace(/[?#].*/s, '');
   return /^[\w.:/@+-]*$/.test(page) ? page : (/^https?:\/\/[\w.:-]+/.exec(page)?.[0] ?? 'URL');
 }

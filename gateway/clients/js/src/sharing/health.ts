@@ -261,8 +261,9 @@ export class Health {
     const check = recordOf(copy, visit.host)?.check;
     // The page has got new tokens from its identity provider.
     if (copy.isIn(copy.granted, site)) visit.refusedGeneration = undefined;
-    // A selector that is not stored yet may be misspelt.
-    if (last.sight?.hasUntil === false && last.until !== check?.until) last.sight.hasUntil = undefined;
+    // A selector that is not stored for this page may be misspelt, or be meant for another.
+    const isProven = last.until === check?.until && isSamePage(last.url, check?.url);
+    if (last.sight?.hasUntil === false && !isProven) last.sight.hasUntil = undefined;
     const known = await this.#backgroundOf(visit, check);
     const finding = { visit, url: last.url };
     const verdict = verdicts.verdictOf(last, known);
