@@ -39,6 +39,7 @@ impl Side {
 
 /// How a save differs from the stored members.
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(super) struct Difference {
     pub(super) stored: Side,
     pub(super) offered: Side,

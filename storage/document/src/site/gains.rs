@@ -1,6 +1,6 @@
 //! Finds the sites at which a login has got a credential. Each entry is read again, so this is too slow for every save.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 
 use super::addresses::with_cookie_addresses;
 use super::cookies::{CookieFields, CookieTallies};
@@ -16,7 +16,7 @@ pub(crate) fn sites_with_new_credentials(
     old: &Sections,
     new: &Sections,
 ) -> Result<BTreeSet<String>, DocumentError> {
-    let mut known = HashSet::new();
+    let mut known = BTreeSet::new();
     for_each_credential(old, |entry| {
         known.insert((entry.id(), entry.content));
     })?;
