@@ -33,6 +33,11 @@ async function runBrowser(agent, orders) {
   }
 }
 
+/** A killed agent may have spent the token. `refresh` throws the site's refusal once, and the next call logs in. */
+function unlessSpent(error) {
+  if (error.message !== '/api/refresh answered with 401') throw error;
+}
+
 async function runPlain(agent, orders) {
   const { renew, login, works } = withoutBrowser(site, agent);
   const psp = new PSP();
@@ -40,7 +45,8 @@ async function runPlain(agent, orders) {
   for (let state; await orders.next(); process.send(agent)) {
     for (let attempt = 1; !state || !(await works(state)); attempt++) {
       assert.ok(attempt <= 20, `${agent} is logged out`);
-      state = await psp.refresh(name, renewIfNeeded, { login, lock: { ttlSeconds, holder: agent } });
+      const lock = { ttlSeconds, holder: agent };
+      state = await psp.refresh(name, renewIfNeeded, { login, lock }).catch(unlessSpent);
     }
   }
 }
