@@ -20,7 +20,7 @@ const PYTEST_FLAGS = ['--tb=short', '-v', '-ppytest_bdd.plugin', '-pleftover'];
 const RUNS = {
   'Playwright Test': [{ flags: ['--config=settings.config.mjs'], passed: 36 }],
   pytest: [
-    { flags: PYTEST_FLAGS, only: 'not filmed', passed: 45 },
+    { flags: PYTEST_FLAGS, only: 'not filmed', passed: 44 },
     { suite: 'unmarked', passed: 7 },
     { suite: 'folders/mobile/test_phone', passed: 2 },
     { flags: [...PYTEST_FLAGS, '-pswiss', '--video=on'], only: 'filmed', passed: 1 },

@@ -223,6 +223,11 @@ class Contexts:
         settings = self._settings(request)
         if not self._applies(marker, settings):
             return
+        if hasattr(self._lasting.get("context"), "_psp_has_ended"):
+            raise PSPError(
+                "The fixture `context` lasts longer than its marker, so it was closed with an earlier test's login. "
+                "Give it the scope of the class or module that has the marker."
+            )
         origin = _origin_of(self._lasting.get("context"))
         if origin and origin.marker:
             self._check_context("context", marker, self._lasting["context"])
@@ -231,8 +236,7 @@ class Contexts:
         wanted = self._wanted(request, marker, settings, browser, lambda: request.getfixturevalue("context"))
         wanted = replace(wanted, state_wins=partial(self._state_of_call_wins, request, marker))
         context = self._log_in(marker, wanted, stack)
-        # The context may outlast the test, but this login does not.
-        stack.callback(delattr, context, "_psp_origin")
+        stack.callback(setattr, context, "_psp_has_ended", True)
 
     def _state_of_call_wins(self, request: Any, marker: Marker, given: Mapping[str, Any]) -> bool:
         """For a call of the fixture that is being set up."""
