@@ -20,7 +20,7 @@ const PYTEST_FLAGS = ['--tb=short', '-v', '-ppytest_bdd.plugin', '-pleftover'];
 const RUNS = {
   'Playwright Test': [{ flags: ['--config=settings.config.mjs'], passed: 36 }],
   pytest: [
-    { flags: PYTEST_FLAGS, only: 'not filmed', passed: 44 },
+    { flags: PYTEST_FLAGS, only: 'not filmed', passed: 45 },
     { suite: 'unmarked', passed: 7 },
     { suite: 'folders/mobile/test_phone', passed: 2 },
     { flags: [...PYTEST_FLAGS, '-pswiss', '--video=on'], only: 'filmed', passed: 1 },
@@ -117,6 +117,7 @@ for (const runner of RUNNERS) {
       test('warns of each page that lacks the login of its marker', () => {
         const names = warningsWith('The fixture `page`').map((warning) => /"(.*)"/.exec(warning)[1]);
         assert.deepEqual(names.sort(), ['qa.1', 'viewer']);
+        assert.match(warningsWith('The fixture `context`').join(), /"viewer"/);
       });
 
       test('stores the identity of a conftest.py only if that covers all tests of the project', async () => {

@@ -97,6 +97,8 @@ class Contexts:
         with ExitStack() as stack:
             if marker and {"context", "browser_context_args"} <= set(request.fixturenames):
                 self._log_in_fixture(request, marker, stack)
+            elif "context" in self._lasting and "context" in request.fixturenames:
+                self._check_fixture(request, "context", self._lasting["context"])
             if "page" in self._lasting and "page" in request.fixturenames:
                 self._check_page(request, self._lasting["page"])
             yield
@@ -302,9 +304,13 @@ class Contexts:
         return self._log_in(marker, self._wanted(request, marker, settings, browser, make), stack)
 
     def _check_page(self, request: Any, page: Any) -> None:
+        if self._marker_for(request) and hasattr(page, "_impl_obj"):
+            self._check_fixture(request, "page", getattr(page, "context", None))
+
+    def _check_fixture(self, request: Any, fixture: str, context: Any) -> None:
         marker = self._marker_for(request)
-        if marker and hasattr(page, "_impl_obj") and self._applies(marker, self._settings(request)):
-            self._check_context("page", marker, getattr(page, "context", None))
+        if marker and self._applies(marker, self._settings(request)):
+            self._check_context(fixture, marker, context)
 
     def _check_context(self, fixture: str, marker: Marker, context: Any) -> None:
         origin = _origin_of(context)
