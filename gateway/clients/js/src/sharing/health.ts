@@ -90,10 +90,8 @@ export class Health {
     await this.look();
     const visits = [...witness.visits.values()].filter((it) => settings.isVisit || !witness.isWorksOwn(it.site, it));
     const all = await Promise.all(visits.map((visit) => this.#find(visit)));
-    // A request without a secret, as for a passkey, has changed the user unless the page still seems logged out.
-    const isOtherUser = ({ visit, verdict, hasSigns }: Finding) =>
-      !settings.isVisit && visit.userChange === 'named' && !hasSigns && !verdict?.cause;
-    const findings = all.filter((finding) => !isOtherUser(finding));
+    const hasSignedIn = await Promise.all(all.map((finding) => this.#hasSignedIn(finding)));
+    const findings = all.filter((_, index) => !hasSignedIn[index]);
     for (const set of [copy.excused, copy.ended, copy.doubted]) set.clear();
     for (const { visit, isAbroad, verdict } of findings) {
       const { site, last } = visit;
@@ -114,6 +112,18 @@ export class Health {
     // A later save, which may probe, decides what becomes of a doubt.
     for (const site of sitesWith('unknown').filter(isUnconfirmed)) (beforeProbe ? copy.doubted : copy.ended).add(site);
     return findings;
+  }
+
+  /** Whether a request without a secret, as for a passkey, has changed the user. Earlier signs are then outdated. */
+  async #hasSignedIn({ visit, verdict, hasSigns }: Finding): Promise<boolean> {
+    const { copy, driver, settings, updates } = this.#parts;
+    const { site, last, userChange } = visit;
+    if (settings.isVisit || userChange !== 'named') return false;
+    if (!hasSigns && !verdict?.cause) return true;
+    if (last.sight?.hasSignIn || verdicts.isAtSignIn(last)) return false;
+    const present = await updates.alone(() => driver.read());
+    const given = new Set(credentialsOf(copy.base).map(({ value }) => value));
+    return credentialsOf(copy.part(present, site)).some(({ value }) => !given.has(value));
   }
 
   #needsProbe({ visit, verdict, hasSigns = false, isAbroad }: Finding): boolean {

@@ -87,7 +87,8 @@ export function isMoved({ sight, url }: Load): boolean {
   return sight !== undefined && !isSamePage(sight.url, url);
 }
 
-function isAtSignIn({ sight, url }: Load): boolean {
+/** Whether the tab has ended at a page for signing in. */
+export function isAtSignIn({ sight, url }: Load): boolean {
   if (!sight) return false;
   return isSignInPage(sight.url) || (sight.hasUserField && returnsTo(sight.url, url));
 }
