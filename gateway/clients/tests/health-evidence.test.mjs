@@ -151,6 +151,15 @@ test("a sign-in page's own POST is no sign-in", RARE, async (t) => {
   }
 });
 
+test("a page's own POST does not keep the selector from being tried", RARE, async (t) => {
+  const { shop, visit, check, health } = await loggedIn(t);
+  await check('--url', shop.url('/konto'), '--until', '#konto').ends(0);
+  const script = `<script>fetch('/api/login/options', { method: 'POST' })</script>`;
+  Object.assign(shop, { isLive: false, guest: { '*': page(WELCOME + script) } });
+  await visit('/konto', { then: (tab) => tab.waitForLoadState('networkidle') });
+  assert.equal(await health(), 'needs_login');
+});
+
 test('a page keeps its query, except for what looks like a secret', RARE, async (t) => {
   const { shop, visit, check, ownCheck, health } = await loggedIn(t);
   const path = '/index.php?titel=Spezial:Beobachtungsliste';

@@ -115,11 +115,12 @@ export class Health {
   }
 
   /** Whether a request without a secret, as for a passkey, has changed the user. Earlier signs are then outdated. */
-  async #hasSignedIn({ visit, verdict, hasSigns }: Finding): Promise<boolean> {
+  async #hasSignedIn(finding: Finding): Promise<boolean> {
     const { copy, driver, settings, updates } = this.#parts;
-    const { site, last, userChange } = visit;
+    const { site, last, userChange } = finding.visit;
     if (settings.isVisit || userChange !== 'named') return false;
-    if (!hasSigns && !verdict?.cause) return true;
+    // Nothing speaks against either user, so the context need not be read.
+    if (!finding.verdict?.cause && !finding.hasSigns && !this.#needsProbe(finding)) return true;
     if (last.sight?.hasSignIn || verdicts.isAtSignIn(last)) return false;
     const present = await updates.alone(() => driver.read());
     const given = new Set(credentialsOf(copy.base).map(({ value }) => value));
