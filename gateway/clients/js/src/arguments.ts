@@ -10,6 +10,8 @@ export const KINDS = {
   'a list of strings': (value: unknown) => Array.isArray(value) && value.every((it) => typeof it === 'string'),
   'a string or a list of strings': (value: unknown) => [value].flat().every((it) => typeof it === 'string'),
   'a Date or a string': (value: unknown) => typeof value === 'string' || typeOf(value) === 'Date',
+  'an object': (value: unknown) => typeOf(value) === 'Object',
+  'a URL or an object': (value: unknown) => typeof value === 'string' || typeOf(value) === 'Object',
   'an AbortSignal': (value: unknown) => typeOf(value) === 'AbortSignal',
 };
 const FORMATS = ['playwright', 'puppeteer', 'selenium', 'cdp', 'netscape', 'cookie-header', 'psp'];
@@ -34,7 +36,11 @@ export const OPTIONS = {
   watch: { since: 'a string', health: 'true or false', signal: 'an AbortSignal' },
   createKey: { role: ['reader', 'member'], expiresInSeconds: 'a number' },
   cookieJar: { create: 'true or false' },
-  connect: { url: 'a string' },
+  connect: {
+    url: 'a string', create: 'true or false', proxy: 'a URL or an object', viewport: 'an object', locale: 'a string',
+    timezoneId: 'a string', idleSeconds: 'a number', allSites: 'true or false',
+  },
+  capture: { allSites: 'true or false' },
   changes: { since: 'a string' },
   rollback: { sites: 'a list of strings', force: 'true or false', ifMatch: 'a string' },
   report: { site: 'a string', status: ['ok', 'needs_login', 'unknown'], version: 'a string', url: 'a string' },

@@ -9,8 +9,12 @@ import { invalid, members, unexpected } from './errors.js';
 import { etagOf, get, playwrightVersion, put, strings } from './forms.js';
 import type { Activity, Changes, RollbackOptions, RolledBack, StoredVersion } from './history-types.js';
 import { bodyWith, changesRequest, rollbackRequest, versionsIn } from './history.js';
-import type { CheckSchedule, Checked, ConnectOptions, HostedBrowser } from './hosted-types.js';
-import { TabGroup, closeAfter, getSchedule, runCheck, setSchedule } from './hosted.js';
+import type {
+  CheckSchedule, Checked, ConnectOptions, HostedBrowser, ProxyOptions, StoredProxy,
+} from './hosted-types.js';
+import {
+  TabGroup, checkKnowsProxies, closeAfter, getProxy, getSchedule, runCheck, setProxy, setSchedule,
+} from './hosted.js';
 import { checkName } from './names.js';
 import { type Content, RunningBrowsers } from './running-browsers.js';
 import { type Connection, SessionApi } from './sharing/api.js';
@@ -98,14 +102,32 @@ export class PSP {
   async connect(name: string, ...rest: unknown[]): Promise<unknown> {
     checkName(name);
     const work = typeof rest.at(-1) === 'function' ? rest.pop() as (hosted: HostedBrowser) => unknown : undefined;
-    const options = rest[0] ?? {};
+    const options: ConnectOptions = rest[0] ?? {};
     if (['newContext', 'launch'].some((method) => method in Object(options))) {
       throw invalid('`connect` takes no browser: leave it out, and call `hosted.attach(chromium)` in the work.');
     }
     checkOptionsOf('connect', options, rest.slice(1));
+    if (options.proxy !== undefined) await checkKnowsProxies(this.#transport, name);
     const hosted = new TabGroup(this.#transport, name, options, (warnings) => this.#warn(name, warnings));
     await hosted.reconnect();
     return work ? closeAfter(hosted, work) : hosted;
+  }
+
+  /**
+   * Stores the proxy that all hosted browsers of a login use: for agents, checks and "Log in again". `null` removes it.
+   * A change ends the login's running browsers, after their save.
+   */
+  async setProxy(name: string, proxy: ProxyOptions | string | null, ...more: never[]): Promise<StoredProxy> {
+    checkName(name);
+    checkEnd('setProxy', more);
+    return setProxy(this.#transport, name, proxy);
+  }
+
+  /** The address of a login's proxy, without its credentials. */
+  async getProxy(name: string, ...more: never[]): Promise<StoredProxy> {
+    checkName(name);
+    checkEnd('getProxy', more);
+    return getProxy(this.#transport, name);
   }
 
   /** Has the cluster check a login now, and then every 300 to 2,592,000 seconds. `null` ends the schedule. */

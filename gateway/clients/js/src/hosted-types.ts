@@ -4,6 +4,40 @@
 export interface ConnectOptions {
   /** The page that the first tab opens. Default: an empty tab. */
   url?: string;
+  /** Whether a name that does not exist gets an empty login, for the work to log in. Default: false. */
+  create?: boolean;
+  /** Becomes the login's proxy, as with `setProxy`. Default: the stored one, if any. */
+  proxy?: ProxyOptions | string;
+  /** The size of pages, if this call starts the browser. Default: that of the stored login. */
+  viewport?: { width: number; height: number };
+  /** Such as `de-CH`, if this call starts the browser. Default: that of the stored login. */
+  locale?: string;
+  /** Such as `Europe/Zurich`, if this call starts the browser. Default: that of the stored login. */
+  timezoneId?: string;
+  /** After this time without activity, the cluster saves and closes your tabs. 0 is no limit. Default: the tenant's. */
+  idleSeconds?: number;
+  /** Whether every site that changes becomes part of the login. Default: only the login's own sites. */
+  allSites?: boolean;
+}
+
+/** A proxy for a login's hosted browsers. A text is a `server`, which may contain `USER:PASSWORD@`. */
+export interface ProxyOptions {
+  /** `http://HOST:PORT`, `https://HOST:PORT` or `socks5://HOST:PORT`. */
+  server: string;
+  username?: string;
+  password?: string;
+}
+
+/** The stored proxy of a login. Its credentials cannot be read. */
+export interface StoredProxy {
+  /** Null if the login has none. */
+  server: string | null;
+}
+
+/** The options of `capture`. */
+export interface CaptureOptions {
+  /** Whether sites that are not the login's own are saved too, from now on. Default: false. */
+  allSites?: boolean;
 }
 
 /** Playwright's `chromium`, as far as `attach` needs it. */
@@ -23,8 +57,8 @@ export interface HostedBrowser {
   attach<Context>(chromium: Chromium<Context>): Promise<Context>;
   /** Renews `cdpUrl` through a node that works. If the browser has ended, it starts another, with a new `id`. */
   reconnect(): Promise<void>;
-  /** Saves the login now. */
-  capture(): Promise<Captured>;
+  /** Saves the login now. A skipped site that has credentials causes a warning. */
+  capture(options?: CaptureOptions): Promise<Captured>;
   /** Saves the login, and closes your tabs. The browser ends with its last agent. Unsaved changes cause a warning. */
   close(): Promise<void>;
 }

@@ -2,8 +2,19 @@
 
 import { randomUUID } from 'node:crypto';
 import type { Browser, BrowserType } from 'playwright-core';
+import { KINDS, checkOptionsOf } from './arguments.js';
 import { PSPError, hasCode, invalid, members, unexpected } from './errors.js';
-import type { Captured, CheckSchedule, Checked, Chromium, ConnectOptions, HostedBrowser } from './hosted-types.js';
+import type {
+  CaptureOptions,
+  Captured,
+  CheckSchedule,
+  Checked,
+  Chromium,
+  ConnectOptions,
+  HostedBrowser,
+  ProxyOptions,
+  StoredProxy,
+} from './hosted-types.js';
 import type { Request, Transport } from './transport.js';
 import { withName } from './worker/placeholder.js';
 
@@ -22,18 +33,26 @@ export class TabGroup implements HostedBrowser {
   id = '';
   liveViewUrl = '';
   readonly #transport: Transport;
-  readonly #warn: (warnings: string[]) => unknown;
+  /** Takes the field `warnings` of a response. */
+  readonly #warn: (warnings: unknown) => void;
   /** Its idempotency key selects the same tabs each time. */
   readonly #connect: Request;
   #cdpUrl = '';
   #attached?: Browser;
   #isClosed = false;
 
-  constructor(transport: Transport, name: string, { url }: ConnectOptions, warn: (warnings: string[]) => unknown) {
+  constructor(transport: Transport, name: string, options: ConnectOptions, warn: (warnings: string[]) => unknown) {
     this.#transport = transport;
-    this.#warn = (warnings) => warn(warnings.map((warning) => withName(warning, name)));
+    this.#warn = (warnings) => {
+      if (Array.isArray(warnings)) warn(warnings.map((warning) => withName(String(warning), name)));
+    };
     this.#connect = {
-      method: 'POST', name, route: '/connect', idempotencyKey: randomUUID(), waitsForBrowser: true, ...json({ url }),
+      method: 'POST',
+      name,
+      route: '/connect',
+      idempotencyKey: randomUUID(),
+      waitsForBrowser: true,
+      ...json(options),
     };
   }
 
@@ -43,9 +62,10 @@ export class TabGroup implements HostedBrowser {
 
   async reconnect(): Promise<void> {
     if (this.#isClosed) throw invalid('This hosted browser is closed: call `connect` again.');
-    type Connected = Record<'browserId' | 'browserWSEndpoint' | 'liveViewUrl', string>;
+    type Connected = Record<'browserId' | 'browserWSEndpoint' | 'liveViewUrl', string> & { warnings?: unknown };
     const body = await ask<Connected>(this.#transport, this.#connect, 'browserWSEndpoint');
     [this.id, this.#cdpUrl, this.liveViewUrl] = [body.browserId, body.browserWSEndpoint, body.liveViewUrl];
+    this.#warn(body.warnings);
   }
 
   async attach<Context>(chromium: Chromium<Context>): Promise<Context> {
@@ -59,9 +79,12 @@ export class TabGroup implements HostedBrowser {
     return this.#attached.contexts()[0] as Context;
   }
 
-  async capture(): Promise<Captured> {
-    const request = { ...this.#request('POST', '/capture'), ...json({}) };
-    const { cookieCount, originCount } = await ask<Captured>(this.#transport, request, 'cookieCount');
+  async capture(options: CaptureOptions = {}): Promise<Captured> {
+    checkOptionsOf('capture', options, []);
+    const request = { ...this.#request('POST', '/capture'), ...json(options) };
+    type Body = Captured & { warnings?: unknown };
+    const { cookieCount, originCount, warnings } = await ask<Body>(this.#transport, request, 'cookieCount');
+    this.#warn(warnings);
     return { cookieCount, originCount };
   }
 
@@ -69,7 +92,7 @@ export class TabGroup implements HostedBrowser {
     this.#isClosed = true;
     try {
       const { warnings } = members((await this.#transport.send(this.#request('DELETE'))).text);
-      if (Array.isArray(warnings)) this.#warn(warnings.map(String));
+      this.#warn(warnings);
     } catch (error) {
       if (!hasCode(error, 'browser_not_found')) throw error;
     } finally {
@@ -87,7 +110,8 @@ export class TabGroup implements HostedBrowser {
     } catch (failure) {
       // Playwright's message repeats the address.
       const why = /(?<= )(E[A-Z]{6,}|Timeout|[45]\d\d|certificate)\b/.exec(String(failure))?.[0] ?? 'refused';
-      const message = `Cannot attach to the hosted browser at ${new URL(this.#cdpUrl).host} (${why}). ` +
+      const message =
+        `Cannot attach to the hosted browser at ${new URL(this.#cdpUrl).host} (${why}). ` +
         'Check that proxies in front of the cluster pass WebSockets.';
       throw new PSPError(message, { code: 'browser_failed' });
     }
@@ -105,6 +129,28 @@ export async function closeAfter(hosted: HostedBrowser, work: (hosted: HostedBro
   }
   await hosted.close();
   return result;
+}
+
+export function getProxy(transport: Transport, name: string): Promise<StoredProxy> {
+  return ask<StoredProxy>(transport, { method: 'GET', name, route: '/proxy' }, 'server');
+}
+
+export function setProxy(transport: Transport, name: string, proxy: ProxyOptions | string | null) {
+  if (proxy !== null && !KINDS['a URL or an object'](proxy)) {
+    throw invalid('The second argument of `setProxy` must be a URL, { server, username, password }, or null for none.');
+  }
+  const body = typeof proxy === 'string' ? { server: proxy } : proxy;
+  const change: Request = body === null ? { method: 'DELETE' } : { method: 'PUT', ...json(body) };
+  return ask<StoredProxy>(transport, { ...change, name, route: '/proxy', waitsForBrowser: true }, 'server');
+}
+
+/** An older cluster would ignore the proxy of `connect`, and show the site the worker's address. */
+export async function checkKnowsProxies(transport: Transport, name: string): Promise<void> {
+  await getProxy(transport, name).catch((error: PSPError) => {
+    if (error.status !== 404) throw error;
+    if (hasCode(error, 'session_not_found')) return;
+    throw invalid('This cluster is too old for the option `proxy`: ask its operator to upgrade it.');
+  });
 }
 
 export function getSchedule(transport: Transport, name: string): Promise<CheckSchedule> {

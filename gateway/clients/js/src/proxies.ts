@@ -4,6 +4,7 @@ import { type IncomingMessage, request as httpRequest } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { BlockList, type Socket, isIP } from 'node:net';
 import { unescape } from 'node:querystring';
+import { connect as connectTls } from 'node:tls';
 
 const CONNECT_TIMEOUT_MS = 10_000;
 const LOOPBACK = ['localhost', '127.0.0.0/8', '::1'];
@@ -49,23 +50,28 @@ export function proxyFor(node: URL, env = process.env, warn?: (warning: string) 
   return undefined;
 }
 
-/** Connects to HOST:PORT through a proxy. */
-export function openTunnel(proxy: URL, target: string): Promise<Socket> {
+/** Connects to HOST:PORT through a proxy. `toProxy` is a TCP connection to it, if the caller has made one. */
+export function openTunnel(proxy: URL, target: string, toProxy?: Socket): Promise<Socket> {
   const credentials = Buffer.from(unescape(`${proxy.username}:${proxy.password}`)).toString('base64');
   const headers = { Host: target, ...(proxy.username && { 'Proxy-Authorization': `Basic ${credentials}` }) };
   // By default, the proxy's certificate would be checked for the name in `Host`.
   const servername = isIP(bare(proxy.hostname)) ? '' : proxy.hostname;
-  const send = proxy.protocol === 'https:' ? httpsRequest : httpRequest;
+  const isSecure = proxy.protocol === 'https:';
+  const send = isSecure ? httpsRequest : httpRequest;
+  const createConnection = () =>
+    isSecure ? connectTls({ socket: toProxy, host: bare(proxy.hostname), servername }) : toProxy;
+  const route = toProxy ? { createConnection } : { agent: false };
   return new Promise((resolve, reject) => {
-    const request = send(proxy.origin, { method: 'CONNECT', path: target, headers, servername, agent: false });
+    const request = send(proxy.origin, { method: 'CONNECT', path: target, headers, servername, ...route });
     const limit = setTimeout(() => request.destroy(new Error('timed out')), CONNECT_TIMEOUT_MS);
     request.on('error', (failure: NodeJS.ErrnoException) => {
       clearTimeout(limit);
       reject(new TunnelError(failure.code ?? failure.message));
     });
-    request.on('connect', ({ statusCode = 0 }: IncomingMessage, socket: Socket) => {
+    request.on('connect', ({ statusCode = 0 }: IncomingMessage, socket: Socket, head: Buffer) => {
       clearTimeout(limit);
       if (statusCode >= 200 && statusCode < 300) {
+        socket.unshift(head);
         resolve(socket);
       } else {
         socket.destroy();

@@ -3,7 +3,8 @@
 import { BlockList, isIP } from 'node:net';
 import { invalid } from '../errors.js';
 
-const SMTP_PORT = 25;
+/** No browser may send mail. */
+export const SMTP_PORT = 25;
 const familyOf = (address: string) => (isIP(address) === 6 ? 'ipv6' : 'ipv4');
 
 function rangesOf(ranges: string[]): (address: string) => boolean {

@@ -4,8 +4,10 @@
 import { once } from 'node:events';
 import { type LookupFunction, type Socket, connect, isIP } from 'node:net';
 import { openTunnel, proxyFor } from '../proxies.js';
-import type { Policy } from './addresses.js';
+import { ignore } from '../tabs.js';
+import { type Policy, SMTP_PORT } from './addresses.js';
 import { splice } from './http.js';
+import { type Dial, type Endpoint, type LoginProxy, authorityOf } from './login-proxy.js';
 import type { Resolve } from './names.js';
 
 const CONNECT_TIMEOUT_MS = 30_000;
@@ -15,7 +17,6 @@ const ADDRESS_TYPE = { ipv4: 1, name: 3 };
 const REPLY = { connected: 0, refused: 2, unreachable: 4 };
 
 const reply = (code: number) => Buffer.from([VERSION, code, 0, ADDRESS_TYPE.ipv4, 0, 0, 0, 0, 0, 0]);
-const bracketed = (host: string) => (isIP(host) === 6 ? `[${host}]` : host);
 
 /** Chromium writes each message of the handshake in one piece, and then waits for the reply. */
 async function nextMessage(client: Socket, signal: AbortSignal): Promise<Buffer> {
@@ -25,21 +26,29 @@ async function nextMessage(client: Socket, signal: AbortSignal): Promise<Buffer>
 }
 
 /** Chromium sends IP addresses as names, too. */
-function parseRequest(message: Buffer): { host: string; port: number } {
+function parseRequest(message: Buffer): Endpoint {
   const [version, command, , type, length = 0] = message;
-  const host = message.toString('latin1', 5, 5 + length).toLowerCase().replace(/\.$/, '');
+  const host = message
+    .toString('latin1', 5, 5 + length)
+    .toLowerCase()
+    .replace(/\.$/, '');
   const isValid = version === VERSION && command === CONNECT && type === ADDRESS_TYPE.name && /^[\w.:-]+$/.test(host);
   if (!isValid) throw new Error('unsupported SOCKS request');
   return { host, port: message.readUInt16BE(5 + length) };
 }
 
 /** Connects only to the given addresses: a second lookup of the name could return others. */
-async function dial(host: string, port: number, addresses: string[], signal: AbortSignal): Promise<Socket> {
-  const proxy = proxyFor(new URL(`https://${bracketed(host)}:${port}`));
+async function connectTo({ host, port }: Endpoint, addresses: string[], signal: AbortSignal): Promise<Socket> {
+  const proxy = proxyFor(new URL(`https://${authorityOf({ host, port })}`));
   const [preferred = ''] = addresses.toSorted((one, other) => isIP(one) - isIP(other));
-  if (proxy) return openTunnel(proxy, `${bracketed(preferred)}:${port}`);
+  if (proxy) return openTunnel(proxy, authorityOf({ host: preferred, port }));
   const lookup: LookupFunction = (_name, _options, done) =>
-    setImmediate(() => done(null, addresses.map((address) => ({ address, family: isIP(address) }))));
+    setImmediate(() =>
+      done(
+        null,
+        addresses.map((address) => ({ address, family: isIP(address) })),
+      ),
+    );
   const site = connect({ host, port, lookup, autoSelectFamily: true, autoSelectFamilyAttemptTimeout: 1_000 });
   await once(site, 'connect', { signal }).catch((error: unknown) => {
     site.destroy();
@@ -48,14 +57,24 @@ async function dial(host: string, port: number, addresses: string[], signal: Abo
   return site;
 }
 
+/** Connects by a worker's rules: to a site, or to a login's proxy. */
+export function dialer(admits: Policy, resolve: Resolve): Dial {
+  return async (endpoint, signal) => {
+    const addresses = (await resolve(endpoint.host)).filter((address) => admits({ ...endpoint, address }));
+    if (addresses.length === 0) return undefined;
+    return (await connectTo(endpoint, addresses, signal)).on('error', ignore);
+  };
+}
+
 /** The proxy of one sandbox. */
 export class Egress {
   /** The connections that are being made. A client can leave before that ends, and so evade its limit of sockets. */
   #pending = 0;
 
   constructor(
-    private readonly admits: Policy,
-    private readonly resolve: Resolve,
+    private readonly dial: Dial,
+    /** With it, no connection goes to a site directly, and the worker resolves no site's name. */
+    private readonly proxy: LoginProxy | undefined,
     private readonly onRefusal: (destination: string) => void,
   ) {}
 
@@ -72,14 +91,12 @@ export class Egress {
     try {
       await nextMessage(client, closed.signal);
       client.write(Buffer.from([VERSION, NO_AUTHENTICATION]));
-      const { host, port } = parseRequest(await nextMessage(client, closed.signal));
-      const resolved = await this.resolve(host);
-      const addresses = resolved.filter((address) => this.admits({ host, address, port }));
-      if (addresses.length === 0) {
-        this.onRefusal(`${bracketed(host)}:${port}`);
+      const endpoint = parseRequest(await nextMessage(client, closed.signal));
+      const site = await this.#open(endpoint, closed.signal);
+      if (!site) {
+        this.onRefusal(authorityOf(endpoint));
         return void client.end(reply(REPLY.refused)).resume();
       }
-      const site = await dial(host, port, addresses, closed.signal);
       clearTimeout(limit);
       client.write(reply(REPLY.connected));
       splice(client, site.setNoDelay());
@@ -88,5 +105,10 @@ export class Egress {
     } finally {
       this.#pending--;
     }
+  }
+
+  async #open(site: Endpoint, signal: AbortSignal): Promise<Socket | undefined> {
+    if (!this.proxy) return this.dial(site, signal);
+    return site.port === SMTP_PORT ? undefined : this.proxy.open(site, this.dial, signal);
   }
 }

@@ -6,7 +6,7 @@ import type { Socket } from 'node:net';
 import { pipeline } from 'node:stream/promises';
 import { type Call, HttpError, headersLike, readJson, splice } from './http.js';
 
-const REQUEST_HEADERS = /^(content-length|psp-viewer|sec-websocket-(key|version))$/;
+const REQUEST_HEADERS = /^(content-length|psp-(viewer|options)|sec-websocket-(key|version))$/;
 const UPGRADE = { Connection: 'Upgrade', Upgrade: 'websocket' };
 const ERROR_STATUSES = [400, 404, 409, 410, 429];
 const MAX_ERROR_CHARACTERS = 1_000;

@@ -77,12 +77,12 @@ export class Lease {
     return this.cluster.send(`/sessions/${this.session}${rest}`, { ...request, headers });
   }
 
-  /** Reports the final minutes, and frees the login for another browser. */
-  async release(): Promise<void> {
+  /** Reports the final minutes, and frees the login for another browser. Its agents learn of a `failure`. */
+  async release(failure?: 'memory' | 'crash'): Promise<void> {
     this.stopMeter();
     const deadline = performance.now() + RELEASE_MS;
     await this.#renewing;
-    while (!(await this.#report(true))) {
+    while (!(await this.#report({ ended: true, failure }))) {
       if (performance.now() > deadline) return say('warning: No node took the end of a lease, so it will expire.');
       await sleep(RETRY_MS / 4);
     }
@@ -105,10 +105,10 @@ export class Lease {
   }
 
   /** Returns false if it must be retried. */
-  async #report(ended?: true): Promise<boolean> {
+  async #report(end?: { ended: true; failure?: string }): Promise<boolean> {
     const [abort, sentAt, { node }] = [new AbortController(), performance.now(), this.cluster];
     const limit = setTimeout(() => abort.abort(), REPORT_TIMEOUT_MS);
-    const body = JSON.stringify({ token: this.#token, minutes: this.#minutes, ended });
+    const body = JSON.stringify({ token: this.#token, minutes: this.#minutes, ...end });
     const headers = { 'Content-Type': 'application/json' };
     try {
       const response = await this.cluster.send('/workers/lease', { method: 'POST', headers, body, abort });

@@ -6,15 +6,14 @@ import { aborted } from '../cli/signals.js';
 import { say } from '../cli/terminal.js';
 import { identityOf } from '../identity.js';
 import type { Identity } from '../types.js';
-import type { Policy } from './addresses.js';
 import type { Cluster } from './cluster.js';
 import { Egress } from './egress.js';
 import { ask, passOn } from './forward.js';
 import { type Call, HttpError, readJson } from './http.js';
 import { type Grant, Lease } from './lease.js';
+import type { Dial, LoginProxy } from './login-proxy.js';
 import { ALL_TABS, LAST_GROUP_STATUS, MAX_GROUPS, MAX_WARNINGS, type Purpose } from './messages.js';
 import type { Counters, EndReason } from './metrics.js';
-import type { Resolve } from './names.js';
 import type { Sandbox, Unchecked } from './sandbox.js';
 import { storeProxy } from './store.js';
 
@@ -28,9 +27,17 @@ const MAX_LOG_LINES = 100;
 /** What a worker's browsers share. */
 export interface Shared {
   cluster: Cluster;
-  policy: Policy;
-  resolve: Resolve;
+  dial: Dial;
   counters: Counters;
+}
+
+/** What a gateway has asked for. */
+export interface Offer extends Grant {
+  id: string;
+  purpose: Purpose;
+  proxy?: LoginProxy;
+  /** Those of the `connect` that starts the browser. */
+  options?: unknown;
 }
 
 /** One browser, from the gateway's PUT until its lease is released. */
@@ -52,20 +59,25 @@ export class LeasedBrowser {
   #warnings: string[] = [];
 
   constructor(
-    private readonly order: Grant & { id: string; purpose: Purpose },
+    private readonly order: Offer,
     private readonly sandbox: Sandbox,
     private readonly shared: Shared,
   ) {
-    const [{ purpose }, password] = [order, randomUUID()];
+    const { purpose, options } = order;
+    const password = randomUUID();
     this.lease = new Lease(shared.cluster, order, (reason, text) => this.end(reason, text));
     const store = storeProxy(this.lease, password);
     sandbox.handlers.store = (socket) => store.emit('connection', socket);
     sandbox.onNotice = (notice) => this.#take(notice);
-    sandbox.send({ type: 'begin', purpose, password });
+    sandbox.send({ type: 'begin', purpose, password, options: Object(options) as Record<string, unknown> });
     this.#after(START_TIMEOUT_MS, () => this.#isReady || sandbox.kill('The browser did not start in time.'));
     this.#after(LIFETIME_MS[purpose], () => this.end('lifetime', 'The browser has reached its time limit.'));
     this.ended = sandbox.exited.then(() => this.#finish());
     this.started = Promise.race([aborted(this.#ready.signal), this.ended]);
+  }
+
+  get proxy(): LoginProxy | undefined {
+    return this.order.proxy;
   }
 
   /** The error for a request that comes too late. */
@@ -95,6 +107,8 @@ export class LeasedBrowser {
     const isDeletion = call.request.method === 'DELETE';
     if (isDeletion && path === `/groups/${ALL_TABS}`) return this.#close();
     if (this.order.purpose === 'agents') await this.started;
+    // The gateway then finds in the ledger whether the browser has failed.
+    if (this.ending && isDeletion) await this.ended;
     if (this.ending) throw this.refusal;
     try {
       const reply = await ask(await this.sandbox.connect(), path, call);
@@ -127,7 +141,8 @@ export class LeasedBrowser {
 
   #take({ type, groups, identity, text }: Unchecked): void {
     if (type === 'groups' && Array.isArray(groups)) {
-      this.groups = groups.slice(0, MAX_GROUPS)
+      this.groups = groups
+        .slice(0, MAX_GROUPS)
         .filter((id): id is string => typeof id === 'string' && /^[0-9a-f]{16}$/.test(id));
     } else if (type === 'ready' && !this.#isReady && !this.ending) {
       this.identity = identityOf({ browserContext: identity as Identity }) ?? {};
@@ -142,8 +157,8 @@ export class LeasedBrowser {
 
   /** The network opens only with the meter, so a sandbox gains nothing by hiding that it is ready. */
   #begin(): void {
-    const { counters, policy, resolve } = this.shared;
-    const egress = new Egress(policy, resolve, (destination) => {
+    const { counters, dial } = this.shared;
+    const egress = new Egress(dial, this.proxy, (destination) => {
       counters.egressRefused++;
       this.#logOnce(`refused a connection to ${destination}. --allow admits a private address.`);
     });
@@ -162,7 +177,9 @@ export class LeasedBrowser {
     counters.ends[reason]++;
     if (this.refusal.status === 502) counters.starts.failed++;
     this.#log(`ended (${reason}). ${text}${failure && failure !== text ? ` ${failure}` : ''}`);
-    await this.lease.release();
+    const hasLostWork = failure !== undefined && this.#isReady && reason !== 'deleted';
+    const cause = isOverLimit ? 'memory' : 'crash';
+    await this.lease.release(hasLostWork ? cause : undefined);
   }
 
   #after(delayMs: number, task: () => unknown): void {

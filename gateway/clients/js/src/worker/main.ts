@@ -8,6 +8,7 @@ import { say } from '../cli/terminal.js';
 import { policyOf } from './addresses.js';
 import { Cluster } from './cluster.js';
 import type { WorkerOptions } from './command.js';
+import { dialer } from './egress.js';
 import { jsonServer } from './http.js';
 import { findInstallation } from './installation.js';
 import { Counters, serveMetrics } from './metrics.js';
@@ -38,11 +39,11 @@ async function check(options: WorkerOptions): Promise<void> {
 /** Runs the command. */
 export async function worker(options: WorkerOptions): Promise<void> {
   const own = Object.values(networkInterfaces()).flatMap((list = []) => list.map(({ address }) => address));
-  const [policy, resolve] = [policyOf(options.allow ?? [], own), resolverFor(options.allow ?? [])];
+  const dial = dialer(policyOf(options.allow ?? [], own), resolverFor(options.allow ?? []));
   if (options.check) return check(options);
   const [cluster, installation, counters] = [new Cluster(options.keyFile), findInstallation(options), new Counters()];
   const spares = new Spares(installation, options.prestart);
-  const parts = { cluster, policy, resolve, counters, installation, spares };
+  const parts = { cluster, dial, counters, installation, spares };
   const places = new Places(options.browsers ?? defaultPlaces(), parts);
   const tunnel = new Tunnel(cluster, jsonServer((call) => places.handle(call)), options.region);
   if (options.listen) {

@@ -29,8 +29,8 @@ export interface Canary {
 export type Order =
   | { type: 'prestart'; identity: Identity }
   | { type: 'test'; canary: Canary }
-  /** `password` opens the store proxy of this sandbox only. */
-  | { type: 'begin'; purpose: Purpose; password: string }
+  /** `password` opens the store proxy of this sandbox only. `options` are those of `connect`. */
+  | { type: 'begin'; purpose: Purpose; password: string; options: Record<string, unknown> }
   /** Open one connection to the socket `requests`. */
   | { type: 'dial' }
   /** End as soon as there is no client. */

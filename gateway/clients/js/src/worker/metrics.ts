@@ -10,7 +10,18 @@ const MAX_CONNECTIONS = 64;
 /** What has happened since the worker started. */
 export class Counters {
   readonly starts = { ok: 0, failed: 0 };
-  readonly ends = { closed: 0, idle: 0, done: 0, lifetime: 0, drain: 0, lease: 0, deleted: 0, memory: 0, failed: 0 };
+  readonly ends = {
+    closed: 0,
+    idle: 0,
+    done: 0,
+    lifetime: 0,
+    drain: 0,
+    lease: 0,
+    deleted: 0,
+    memory: 0,
+    failed: 0,
+    proxy: 0,
+  };
   egressRefused = 0;
 }
 
@@ -36,10 +47,12 @@ function render({ places, browsers, connected }: Status, { starts, ends, egressR
     ['psp_worker_ends_total', 'Browsers that have ended.', by('reason', ends)],
     ['psp_worker_egress_refused_total', 'Connections that the egress proxy has refused.', [` ${egressRefused}`]],
   ];
-  return families.flatMap(([name, help, samples]) => [
-    `# HELP ${name} ${help}\n# TYPE ${name} ${name.endsWith('_total') ? 'counter' : 'gauge'}\n`,
-    ...samples.map((sample) => `${name}${sample}\n`),
-  ]).join('');
+  return families
+    .flatMap(([name, help, samples]) => [
+      `# HELP ${name} ${help}\n# TYPE ${name} ${name.endsWith('_total') ? 'counter' : 'gauge'}\n`,
+      ...samples.map((sample) => `${name}${sample}\n`),
+    ])
+    .join('');
 }
 
 /** Serves /metrics, /readyz and /livez, and returns the port. */

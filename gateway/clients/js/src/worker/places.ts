@@ -3,6 +3,7 @@
 import { type Call, HttpError, readJson } from './http.js';
 import type { Installation } from './installation.js';
 import { LeasedBrowser, type Shared } from './leased-browser.js';
+import { LoginProxy } from './login-proxy.js';
 import { PURPOSES } from './messages.js';
 import { Sandbox } from './sandbox.js';
 import type { Spares } from './spares.js';
@@ -10,6 +11,8 @@ import type { Spares } from './spares.js';
 /** Longer than a lease's token lasts, so a delayed request cannot start a second browser for a login. */
 const REMEMBER_MS = 600_000;
 const MAX_REMEMBERED = 100_000;
+/** An older worker ignores the proxy of an offer, and lacks this field. */
+const ADMITTED = { proxies: true };
 
 /** The browsers of one worker. */
 export class Places {
@@ -25,7 +28,7 @@ export class Places {
 
   /** The response to `GET /status`. */
   get status() {
-    return { places: this.count, browsers: this.#browsers.size, draining: this.#isDraining };
+    return { places: this.count, browsers: this.#browsers.size, draining: this.#isDraining, proxies: true };
   }
 
   /** Serves a request from the tunnel. */
@@ -57,13 +60,19 @@ export class Places {
     await Promise.all([this.parts.spares.close(), ...browsers.map(({ ended }) => ended)]);
   }
 
-  async #admit(id: string, { token, session, purpose: given }: Record<string, unknown>): Promise<object> {
-    const purpose = PURPOSES.find((it) => it === given);
+  async #admit(id: string, offer: Record<string, unknown>): Promise<object> {
+    const { token, session, options } = offer;
+    const purpose = PURPOSES.find((it) => it === offer.purpose);
     if (typeof token !== 'string' || typeof session !== 'string' || !/^[\w-]+$/.test(session) || !purpose) {
       throw new HttpError(400, 'A browser needs a token, a session and a known purpose. Update the worker.');
     }
+    const proxy = LoginProxy.of(offer.proxy);
+    if (!this.#browsers.has(id) && !this.#gone.has(id)) await proxy?.verify(this.parts.dial);
     const running = this.#browsers.get(id);
-    if (running && !running.ending) return {};
+    if (running && !LoginProxy.areEqual(running.proxy, proxy)) {
+      running.end('proxy', "The login's proxy has changed. Connect again.");
+    }
+    if (running && !running.ending) return ADMITTED;
     // The login's next browser must load what this one is still saving.
     if (running) await running.ended;
     if (running || this.#gone.has(id)) throw new HttpError(410, 'This lease has ended.');
@@ -73,14 +82,14 @@ export class Places {
     }
     const { spares, installation } = this.parts;
     const sandbox = purpose === 'agents' ? spares.take() : new Sandbox(installation);
-    const browser = new LeasedBrowser({ id, token, session, purpose }, sandbox, this.parts);
+    const browser = new LeasedBrowser({ id, token, session, purpose, proxy, options }, sandbox, this.parts);
     this.#browsers.set(id, browser);
     if (purpose === 'agents') void browser.started.then(() => spares.refill(browser.identity));
     void browser.ended.then(() => {
       this.#browsers.delete(id);
       this.#remember(id, browser.refusal);
     });
-    return {};
+    return ADMITTED;
   }
 
   #remember(id: string, { status, message }: HttpError): void {

@@ -1,17 +1,18 @@
 """The methods of both clients without a local browser. In `PSP` itself, `list` would hide the type of that name."""
 
-from collections.abc import AsyncGenerator, Generator, Sequence
+from collections.abc import AsyncGenerator, Generator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from functools import cached_property
 from typing import Literal
 
-from . import _catalog, _checks
+from . import _catalog, _checks, _login_proxy
 from ._attach import drive
 from ._base import Base
 from ._catalog_types import Expiry, SessionKey, Status, Summary, Updated, WatchEvent
 from ._checks import Checked, CheckSchedule
-from ._hosted import AsyncHostedBrowser, HostedBrowser, TabGroup
+from ._hosted import AsyncHostedBrowser, ConnectOptions, HostedBrowser, TabGroup
 from ._jar import AsyncCookieJar, CookieJar, open_jar
+from ._login_proxy import Proxy
 from ._sharing.client import Sharing
 from ._sharing.runtime import AsyncRuntime, Blocking, SyncRuntime
 from ._types import Health
@@ -66,7 +67,19 @@ class CatalogClient(Base):
         """Makes an API key that opens only this login, for at most a day. A "member" also saves, locks and deletes."""
         return drive(_catalog.create_key(self._sharing, name, role, expires_in_seconds))
 
-    def connect(self, name: str, *, url: str | None = None) -> AbstractContextManager[HostedBrowser, None]:
+    def connect(
+        self,
+        name: str,
+        *,
+        url: str | None = None,
+        create: bool = False,
+        proxy: Proxy | None = None,
+        viewport: Mapping[str, object] | None = None,
+        locale: str | None = None,
+        timezone_id: str | None = None,
+        idle_seconds: int | None = None,
+        all_sites: bool = False,
+    ) -> AbstractContextManager[HostedBrowser, None]:
         """Gives a block tabs of its own in a logged-in browser that the cluster hosts. Its minutes are billed.
 
         After the block, it saves the login and closes the tabs, also if the block raises.
@@ -74,8 +87,33 @@ class CatalogClient(Base):
         Args:
             name: The name of the login.
             url: The page that the first tab opens. Default: an empty tab.
+            create: Whether a name that does not exist gets an empty login, for the block to log in.
+            proxy: Becomes the login's proxy, as with `set_proxy`. Default: the stored one, if any.
+            viewport: `{"width": ..., "height": ...}`, if this call starts the browser. Default: the login's.
+            locale: Such as `de-CH`, if this call starts the browser. Default: the login's.
+            timezone_id: Such as `Europe/Zurich`, if this call starts the browser. Default: the login's.
+            idle_seconds: After this time without activity, the cluster saves and closes your tabs. 0 is no limit.
+                Default: the tenant's.
+            all_sites: Whether every site that changes becomes part of the login. Default: only its own sites.
         """
-        return Blocking(TabGroup(self._sharing, name, url).open(HostedBrowser))
+        options = ConnectOptions(url, create, proxy, viewport, locale, timezone_id, idle_seconds, all_sites)
+        return Blocking(TabGroup(self._sharing, name, options).open(HostedBrowser))
+
+    def set_proxy(self, name: str, proxy: Proxy | None) -> str | None:
+        """Stores the proxy that all hosted browsers of a login use: for agents, checks and "Log in again".
+
+        A change ends the login's running browsers, after their save. It returns the address without credentials.
+
+        Args:
+            name: The name of the login.
+            proxy: `http://`, `https://` or `socks5://` with `USER:PASSWORD@HOST:PORT`, or Playwright's
+                `{"server": ..., "username": ..., "password": ...}`. `None` removes the proxy.
+        """
+        return drive(_login_proxy.set_proxy(self._sharing, name, proxy))
+
+    def get_proxy(self, name: str) -> str | None:
+        """The address of a login's proxy, without its credentials. `None` if it has none."""
+        return drive(_login_proxy.get_proxy(self._sharing, name))
 
     def schedule_check(self, name: str, every_seconds: int | None) -> CheckSchedule:
         """Has the cluster check a login now, and then every 300 to 2,592,000 seconds. `None` ends the schedule."""
@@ -148,7 +186,19 @@ class AsyncCatalogClient(Base):
         """Makes an API key that opens only this login, for at most a day. A "member" also saves, locks and deletes."""
         return await _catalog.create_key(self._sharing, name, role, expires_in_seconds)
 
-    def connect(self, name: str, *, url: str | None = None) -> AbstractAsyncContextManager[AsyncHostedBrowser]:
+    def connect(
+        self,
+        name: str,
+        *,
+        url: str | None = None,
+        create: bool = False,
+        proxy: Proxy | None = None,
+        viewport: Mapping[str, object] | None = None,
+        locale: str | None = None,
+        timezone_id: str | None = None,
+        idle_seconds: int | None = None,
+        all_sites: bool = False,
+    ) -> AbstractAsyncContextManager[AsyncHostedBrowser]:
         """Gives a block tabs of its own in a logged-in browser that the cluster hosts. Its minutes are billed.
 
         After the block, it saves the login and closes the tabs, also if the block raises.
@@ -156,8 +206,33 @@ class AsyncCatalogClient(Base):
         Args:
             name: The name of the login.
             url: The page that the first tab opens. Default: an empty tab.
+            create: Whether a name that does not exist gets an empty login, for the block to log in.
+            proxy: Becomes the login's proxy, as with `set_proxy`. Default: the stored one, if any.
+            viewport: `{"width": ..., "height": ...}`, if this call starts the browser. Default: the login's.
+            locale: Such as `de-CH`, if this call starts the browser. Default: the login's.
+            timezone_id: Such as `Europe/Zurich`, if this call starts the browser. Default: the login's.
+            idle_seconds: After this time without activity, the cluster saves and closes your tabs. 0 is no limit.
+                Default: the tenant's.
+            all_sites: Whether every site that changes becomes part of the login. Default: only its own sites.
         """
-        return TabGroup(self._sharing, name, url).open(AsyncHostedBrowser)
+        options = ConnectOptions(url, create, proxy, viewport, locale, timezone_id, idle_seconds, all_sites)
+        return TabGroup(self._sharing, name, options).open(AsyncHostedBrowser)
+
+    async def set_proxy(self, name: str, proxy: Proxy | None) -> str | None:
+        """Stores the proxy that all hosted browsers of a login use: for agents, checks and "Log in again".
+
+        A change ends the login's running browsers, after their save. It returns the address without credentials.
+
+        Args:
+            name: The name of the login.
+            proxy: `http://`, `https://` or `socks5://` with `USER:PASSWORD@HOST:PORT`, or Playwright's
+                `{"server": ..., "username": ..., "password": ...}`. `None` removes the proxy.
+        """
+        return await _login_proxy.set_proxy(self._sharing, name, proxy)
+
+    async def get_proxy(self, name: str) -> str | None:
+        """The address of a login's proxy, without its credentials. `None` if it has none."""
+        return await _login_proxy.get_proxy(self._sharing, name)
 
     async def schedule_check(self, name: str, every_seconds: int | None) -> CheckSchedule:
         """Has the cluster check a login now, and then every 300 to 2,592,000 seconds. `None` ends the schedule."""

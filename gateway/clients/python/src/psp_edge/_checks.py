@@ -5,7 +5,7 @@ from typing import Literal
 
 from ._base import check_name
 from ._errors import PSPError
-from ._hosted import ask, with_json, with_name
+from ._hosted_requests import ask, with_json, with_name
 from ._retries import Request
 from ._sharing.client import Sharing
 
@@ -38,8 +38,9 @@ def _request(method: str, name: str) -> Request:
 
 
 async def _schedule(sharing: Sharing, request: Request) -> CheckSchedule:
-    every, due, last, inconclusive = await ask(sharing, request, "everySeconds", "next", "last", "inconclusive")
-    return CheckSchedule(every, due, last and last["at"], last and last["result"], inconclusive)
+    body = await ask(sharing, request, "everySeconds", "next", "last", "inconclusive")
+    last = body["last"] or {}
+    return CheckSchedule(body["everySeconds"], body["next"], last.get("at"), last.get("result"), body["inconclusive"])
 
 
 async def get_schedule(sharing: Sharing, name: str) -> CheckSchedule:
@@ -55,5 +56,5 @@ async def set_schedule(sharing: Sharing, name: str, every_seconds: int | None) -
 
 
 async def run(sharing: Sharing, name: str) -> Checked:
-    result, message = await ask(sharing, _request("POST", name), "result", "message")
-    return Checked(result, with_name(message, name))
+    body = await ask(sharing, _request("POST", name), "result", "message")
+    return Checked(body["result"], with_name(body["message"], name))

@@ -2,15 +2,17 @@
 
 import re
 import uuid
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any, Protocol, TypeVar
 from urllib.parse import urlsplit
 
 from ._attach import drive
-from ._base import check_name, encode
+from ._base import check_name
 from ._errors import PSPError
+from ._hosted_requests import ask, with_json, with_name
+from ._login_proxy import Proxy, check_knows_proxies, proxy_body
 from ._retries import Request
 from ._sharing.client import Sharing
 from ._tabs import done
@@ -34,39 +36,51 @@ class Captured:
     origin_count: int
 
 
-def with_json(request: Request, body: object) -> Request:
-    return replace(request, headers={"Content-Type": "application/json"}, body=encode(body))
+@dataclass(frozen=True)
+class ConnectOptions:
+    """The options of `connect`."""
 
+    url: str | None
+    create: bool
+    proxy: Proxy | None
+    viewport: Mapping[str, object] | None
+    locale: str | None
+    timezone_id: str | None
+    idle_seconds: int | None
+    all_sites: bool
 
-def with_name(text: str, name: str) -> str:
-    """Fills in the placeholder `NAME`. A sandbox does not know the name of its login."""
-    return re.sub(r'(psp-edge \w+ |Session ")NAME\b', lambda found: found[1] + name, text)
-
-
-async def ask(sharing: Sharing, request: Request, *fields: str) -> list[Any]:
-    """These fields of the response."""
-    answer = await sharing.runtime.send(sharing.cluster, request)
-    body = answer.members()
-    if not body.keys() >= set(fields):
-        raise answer.unexpected()
-    return [body[field] for field in fields]
+    def body(self) -> dict[str, object]:
+        fields = {
+            "url": self.url,
+            "create": self.create or None,
+            "proxy": None if self.proxy is None else proxy_body(self.proxy),
+            "viewport": self.viewport,
+            "locale": self.locale,
+            "timezoneId": self.timezone_id,
+            "idleSeconds": self.idle_seconds,
+            "allSites": self.all_sites or None,
+        }
+        return {name: value for name, value in fields.items() if value is not None}
 
 
 class TabGroup:
     """The steps of both clients. It has an address after the first `reconnect`."""
 
-    def __init__(self, sharing: Sharing, name: str, url: str | None) -> None:
+    def __init__(self, sharing: Sharing, name: str, options: ConnectOptions) -> None:
         check_name(name)
         self.id = self.cdp_url = self.live_view_url = ""
         self._sharing, self._name = sharing, name
         # The idempotency key selects the same tabs each time.
         request = Request("POST", name, route="/connect", idempotency_key=str(uuid.uuid4()), waits_for_browser=True)
-        self._connect = with_json(request, {} if url is None else {"url": url})
+        self._connect = with_json(request, options.body())
+        self._has_proxy = options.proxy is not None
         self._attached: Any = None
         self._is_closed = False
 
     @asynccontextmanager
     async def open(self, wrap: Callable[["TabGroup"], T]) -> AsyncIterator[T]:
+        if self._has_proxy:
+            await check_knows_proxies(self._sharing, self._name)
         await self.reconnect()
         try:
             yield wrap(self)
@@ -80,7 +94,9 @@ class TabGroup:
         if self._is_closed:
             raise PSPError("This hosted browser is closed: call `connect` again.")
         fields = ("browserId", "browserWSEndpoint", "liveViewUrl")
-        self.id, self.cdp_url, self.live_view_url = await ask(self._sharing, self._connect, *fields)
+        body = await ask(self._sharing, self._connect, *fields)
+        self.id, self.cdp_url, self.live_view_url = (body[field] for field in fields)
+        self._warn(body)
 
     async def attach(self, chromium: Any, *, is_sync: bool) -> Any:
         if not hasattr(chromium, "connect_over_cdp") or chromium.name != "chromium":
@@ -95,9 +111,11 @@ class TabGroup:
                 await self._dial(chromium)
         return self._attached.contexts[0]
 
-    async def capture(self) -> Captured:
-        request = with_json(self._request("POST", "/capture"), {})
-        return Captured(*await ask(self._sharing, request, "cookieCount", "originCount"))
+    async def capture(self, *, all_sites: bool) -> Captured:
+        request = with_json(self._request("POST", "/capture"), {"allSites": True} if all_sites else {})
+        body = await ask(self._sharing, request, "cookieCount", "originCount")
+        self._warn(body)
+        return Captured(body["cookieCount"], body["originCount"])
 
     async def close(self) -> None:
         """The cluster also ends Playwright's connection."""
@@ -108,8 +126,11 @@ class TabGroup:
             if error.code != "browser_not_found":
                 raise
         else:
-            warnings = answer.members().get("warnings") or []
-            self._sharing.warn(self._name, [with_name(str(warning), self._name) for warning in warnings])
+            self._warn(answer.members())
+
+    def _warn(self, body: dict[str, Any]) -> None:
+        warnings = body.get("warnings") or []
+        self._sharing.warn(self._name, [with_name(str(warning), self._name) for warning in warnings])
 
     def _request(self, method: str, below: str = "") -> Request:
         return Request(method, "", api=f"/browsers/{self.id}{below}", waits_for_browser=True)
@@ -161,9 +182,13 @@ class HostedBrowser(_Addresses):
         """Renews `cdp_url` through a node that works. If the browser has ended, it starts another, with a new `id`."""
         drive(self._group.reconnect())
 
-    def capture(self) -> Captured:
-        """Saves the login now."""
-        return drive(self._group.capture())
+    def capture(self, *, all_sites: bool = False) -> Captured:
+        """Saves the login now. A skipped site that has credentials causes a warning.
+
+        Args:
+            all_sites: Whether sites that are not the login's own are saved too, from now on.
+        """
+        return drive(self._group.capture(all_sites=all_sites))
 
 
 class AsyncHostedBrowser(_Addresses):
@@ -178,6 +203,10 @@ class AsyncHostedBrowser(_Addresses):
         """Renews `cdp_url` through a node that works. If the browser has ended, it starts another, with a new `id`."""
         await self._group.reconnect()
 
-    async def capture(self) -> Captured:
-        """Saves the login now."""
-        return await self._group.capture()
+    async def capture(self, *, all_sites: bool = False) -> Captured:
+        """Saves the login now. A skipped site that has credentials causes a warning.
+
+        Args:
+            all_sites: Whether sites that are not the login's own are saved too, from now on.
+        """
+        return await self._group.capture(all_sites=all_sites)

@@ -8,7 +8,9 @@ import { type Call, HttpError } from '../http.js';
 import { watchDialogs } from '../view/index.js';
 import { Groups } from './groups.js';
 import type { Launcher } from './launcher.js';
+import { type GivenOptions, identityIn } from './options.js';
 import { leasedSession, notify } from './outside.js';
+import { Saving } from './saving.js';
 import type { Service } from './service.js';
 import { Warnings } from './warnings.js';
 
@@ -19,17 +21,22 @@ const MAX_WARNING_CHARACTERS = 600;
 function coalesced<T>(task: () => Promise<T>): () => Promise<T> {
   const queue = new Queue();
   let next: Promise<T> | undefined;
-  return () => (next ??= queue.run(() => {
-    next = undefined;
-    return task();
-  }));
+  return () =>
+    (next ??= queue.run(() => {
+      next = undefined;
+      return task();
+    }));
 }
 
 /** Keeps the login in a browser that agents share. */
 export class Agents implements Service {
   #groups?: Groups;
 
-  constructor(private readonly launcher: Launcher, private readonly onExpiry: () => void) {}
+  constructor(
+    private readonly launcher: Launcher,
+    private readonly onExpiry: () => void,
+    private readonly options: GivenOptions,
+  ) {}
 
   async handle(call: Call): Promise<object | void> {
     if (!this.#groups) throw new HttpError(502, 'The browser has not started.');
@@ -40,16 +47,18 @@ export class Agents implements Service {
     const warnings = new Warnings();
     const psp = new PSP({ onWarning: (warning) => warnings.add(warning) });
     const login = await unlessCancelled(KeptLogin.hosted(psp, leasedSession()), signal);
-    const launched = await unlessCancelled(this.launcher.forAgents(login.identity ?? {}), signal);
+    const identity = { ...login.identity, ...identityIn(this.options) };
+    const launched = await unlessCancelled(this.launcher.forAgents(identity), signal);
     watchDialogs(launched.context);
     // Session cookies may go with this tab, and that must not be saved as a logout.
     launched.session.on('Target.targetDestroyed', ({ targetId }) => {
       if (targetId === launched.anchorTab) void launched.browser.close();
     });
     await login.run(launched, signal, async (keeper) => {
-      this.#groups = new Groups(launched, { ...keeper, save: coalesced(keeper.save) }, warnings, this.onExpiry);
+      const saving = new Saving({ ...keeper, save: coalesced(keeper.save) }, warnings);
+      this.#groups = new Groups(launched, saving, this.onExpiry);
       await this.#groups.browser.downloads.enable();
-      notify({ type: 'ready', identity: login.identity });
+      notify({ type: 'ready', identity });
       await aborted(signal);
     });
     for (const text of warnings.since(this.#groups?.openedAt ?? 0)) {

@@ -12,7 +12,8 @@ import { Queue } from '../../sharing/queue.js';
 import { bounded, ignore } from '../../tabs.js';
 import { type Call, HttpError } from '../http.js';
 import { serveView } from '../view/index.js';
-import { accept, closeOf, dismiss } from './clients.js';
+import { watchCommands } from './activity.js';
+import { type IdleTimer, accept, closeOf, dismiss } from './clients.js';
 import type { Downloads, Owner } from './downloads.js';
 import type { Launched } from './launcher.js';
 import { notify } from './outside.js';
@@ -50,7 +51,11 @@ export class Group implements Owner {
   #opened?: Promise<void>;
   #isClosed = false;
 
-  constructor(private readonly browser: Browser) {
+  constructor(
+    private readonly browser: Browser,
+    /** Counts towards the idle limit. */
+    readonly inactivity: IdleTimer,
+  ) {
     this.tabs = browser.tabGroups.create();
   }
 
@@ -63,12 +68,17 @@ export class Group implements Owner {
 
   /** Serves a CDP client until it disconnects. */
   async serveCdp(call: Call): Promise<void> {
-    const { launched, keeper: { save, settle }, tabGroups } = this.browser;
+    const {
+      launched,
+      keeper: { save, settle },
+      tabGroups,
+    } = this.browser;
     const upstream = new WebSocket(launched.address, SOCKET_OPTIONS).on('error', ignore);
     try {
       await bounded(once(upstream, 'open'));
       await this.#ensureTab();
       const client = accept(call, 'cdp');
+      watchCommands(client, upstream, this.inactivity);
       relayCdp(client, upstream, {
         filter: new TabFilter(upstream, client, tabGroups, this.tabs),
         settle,
@@ -89,13 +99,15 @@ export class Group implements Owner {
 
   /** Sends a download event to the clients that want it. */
   tell(event: object): void {
+    this.inactivity.restart();
     for (const [client, wish] of this.#clients) if (wish) client.send(JSON.stringify({ ...event, ...wish }), ignore);
   }
 
   /** Disconnects the clients, saves, and closes the tabs. Returns the sites that the save left out. */
-  async close(): Promise<string[]> {
+  async close(reason = 'The browser was closed.'): Promise<string[]> {
+    this.inactivity.restart(Infinity);
     await this.#queue.run(() => (this.#isClosed = true));
-    await dismiss('The browser was closed.', [...this.#clients.keys()]);
+    await dismiss(reason, [...this.#clients.keys()]);
     const { keeper, tabGroups } = this.browser;
     return keeper.save().finally(() => keeper.closeTabs([...this.tabs], () => tabGroups.close(this.tabs)));
   }

@@ -1,26 +1,23 @@
 // The routes of a logged-in browser for agents, and the lifetimes of its groups.
 
 import { randomBytes } from 'node:crypto';
-import type { Keeper } from '../../cli/kept-login.js';
-import { parseUrl, siteAt } from '../../cli/sites.js';
 import { TabGroups } from '../../cli/tab-groups.js';
 import { members } from '../../errors.js';
+import { ignore } from '../../tabs.js';
 import { type Call, HttpError, readJson } from '../http.js';
-import { ALL_TABS, LAST_GROUP_STATUS, MAX_GROUPS, MAX_WARNINGS } from '../messages.js';
+import { ALL_TABS, LAST_GROUP_STATUS, MAX_GROUPS } from '../messages.js';
 import { serveView } from '../view/index.js';
-import { capture, parseOrigins } from './capture.js';
 import { IdleTimer, accept } from './clients.js';
 import { Downloads } from './downloads.js';
+import { serveFiles } from './files.js';
 import { type Browser, Group, warnOfUnsaved } from './group.js';
 import type { Launched } from './launcher.js';
-import { leasedSession, notify } from './outside.js';
-import type { Warnings } from './warnings.js';
+import { EMPTY_PAGE, type GivenOptions, type GroupOptions, groupOptionsOf, unfollowed } from './options.js';
+import { notify } from './outside.js';
+import type { Saving } from './saving.js';
 
-const EMPTY_PAGE = 'about:blank';
 const GROUP_IDLE_MS = 300_000;
-const PAGE_TIMEOUT_MS = { usual: 30_000, most: 90_000 };
-
-const notSaved = (sites: string) => `The browser seems logged out of ${sites}, so its changes there were not saved.`;
+const GONE = 'This browser was closed, reached its idle limit, or had no client for five minutes. Connect again.';
 
 interface Entry {
   group: Group;
@@ -31,12 +28,13 @@ interface Entry {
 export class Groups {
   readonly browser: Browser;
   readonly #entries = new Map<string, Entry>();
+  /** The running requests for all tabs. Each is activity of every group. */
+  readonly #forAll = new Set<Promise<unknown>>();
   #isEnding = false;
 
   constructor(
     launched: Launched,
-    keeper: Keeper,
-    private readonly warnings: Warnings,
+    private readonly saving: Saving,
     private readonly onExpiry: () => void,
   ) {
     const { address, session } = launched;
@@ -50,7 +48,7 @@ export class Groups {
       const owners = this.#all.filter(({ tabs }) => tabs.has(frameId));
       return owners.length > 0 ? owners : this.#all;
     });
-    this.browser = { launched, keeper, tabGroups, downloads };
+    this.browser = { launched, keeper: saving.keeper, tabGroups, downloads };
   }
 
   get count(): number {
@@ -71,24 +69,36 @@ export class Groups {
       return members(await (await fetch(`http://${this.browser.launched.address.host}/json/version`)).text());
     }
     const [, id = '', route = ''] = /^\/groups\/([0-9a-f]{16})(.*)$/.exec(url) ?? [];
-    if (id === ALL_TABS) return this.#serve(route, call);
+    if (id === ALL_TABS) return this.#serveForAll(route, call);
     if (id && method === 'PUT') return this.#open(id, await readJson(call.request));
     const entry = this.#entries.get(id);
-    if (!entry) throw new HttpError(404, 'This browser was closed, or had no client for five minutes. Connect again.');
-    if (method !== 'DELETE') return entry.idle.during(this.#serve(route, call, entry.group));
+    if (!entry) throw new HttpError(404, GONE);
+    if (method !== 'DELETE') {
+      const serving = entry.idle.during(this.#serve(route, call, entry.group));
+      // Of a CDP connection, only the commands count.
+      return route === '/cdp' ? serving : entry.group.inactivity.during(serving);
+    }
     this.#isEnding = this.count === 1;
     if (this.#isEnding) throw new HttpError(LAST_GROUP_STATUS, 'The last group ends the browser.');
     const unsaved = await this.#close(id);
-    return { warnings: [...this.warnings.since(entry.group.openedAt), ...unsaved.map(notSaved)].slice(-MAX_WARNINGS) };
+    return { warnings: this.saving.warningsAtClose(entry.group.openedAt, unsaved) };
   }
 
   get #all(): Group[] {
     return [...this.#entries.values()].map(({ group }) => group);
   }
 
+  async #serveForAll(route: string, call: Call): Promise<object | void> {
+    const serving = this.#serve(route, call);
+    const ended = serving.catch(ignore);
+    for (const { inactivity } of this.#all) void inactivity.during(ended);
+    this.#forAll.add(ended);
+    return serving.finally(() => this.#forAll.delete(ended));
+  }
+
   /** Without a group, the request is for all tabs. */
   async #serve(route: string, call: Call, group?: Group): Promise<object | void> {
-    const { launched, keeper, downloads } = this.browser;
+    const { launched, keeper } = this.browser;
     if (route === '/cdp' && group) {
       await group.serveCdp(call);
       return void (await keeper.save().catch(warnOfUnsaved));
@@ -97,52 +107,54 @@ export class Groups {
       if (group) return group.serveView(call);
       return serveView(accept(call, 'view'), launched, (id) => this.#all.some(({ tabs }) => tabs.has(id)));
     }
-    if (route === '/downloads') return { downloads: downloads.list(group) };
-    if (route.startsWith('/downloads/')) return downloads.send(route.slice('/downloads/'.length), group, call.response);
+    if (/^\/(down|up)loads\b/.test(route)) return serveFiles(this.browser, route, call, group);
     if (route !== '/capture') throw new HttpError(400, 'This browser has no such route.');
-    const origins = parseOrigins((await readJson(call.request)).origins);
-    const isWanted = (site: string) => origins.length === 0 || origins.some(({ href }) => siteAt(href) === site);
-    const unsaved = (await keeper.save()).filter(isWanted);
-    if (unsaved.length > 0) {
-      throw new HttpError(400, `${notSaved(unsaved.join(', '))} ` +
-        'Log in there and capture again, or name only other sites in `origins`.');
-    }
-    return capture(leasedSession(), origins);
+    return this.saving.capture(await readJson(call.request));
   }
 
-  async #open(id: string, { url, timeout }: Record<string, unknown>): Promise<object> {
-    const page = typeof url === 'string' && !['', EMPTY_PAGE].includes(url) ? parseUrl(url) : undefined;
-    const timeoutMs = Number(timeout) > 0 ? Math.min(Number(timeout), PAGE_TIMEOUT_MS.most) : PAGE_TIMEOUT_MS.usual;
-    const { group, idle } = this.#entries.get(id) ?? this.#add(id);
-    await idle.during(group.open(page, timeoutMs)).catch((error: unknown) => {
+  async #open(id: string, given: GivenOptions): Promise<object> {
+    const options = groupOptionsOf(given);
+    const { group, idle } = this.#entries.get(id) ?? this.#add(id, options);
+    await idle.during(group.inactivity.during(group.open(options.url, options.timeoutMs))).catch((error: unknown) => {
       this.#close(id).catch(warnOfUnsaved);
       throw error;
     });
-    return {};
+    const { identity } = this.browser.launched;
+    return { warnings: unfollowed(given, { ...identity.actual, ...identity.given }) };
   }
 
   /** A group that lasts for one connection. */
   async #serveOnce(call: Call): Promise<void> {
     const id = randomBytes(8).toString('hex');
-    const { group, idle } = this.#add(id);
+    const { group, idle } = this.#add(id, groupOptionsOf(members(String(call.request.headers['psp-options']))));
     await idle.during(group.serveCdp(call)).finally(() => this.#close(id).catch(warnOfUnsaved));
   }
 
-  #add(id: string): Entry {
+  #add(id: string, options: GroupOptions): Entry {
     if (this.count >= MAX_GROUPS) {
       throw new HttpError(429, `This login's browser already has ${MAX_GROUPS} agents. Close those that are done.`);
     }
     const idle = new IdleTimer(GROUP_IDLE_MS, () => void this.#close(id).catch(warnOfUnsaved).then(this.onExpiry));
-    const entry = { group: new Group(this.browser), idle };
+    const inactivity = new IdleTimer(options.idleMs, () => void this.#closeInactive(id, options.idleMs));
+    for (const request of this.#forAll) void inactivity.during(request);
+    const entry = { group: new Group(this.browser, inactivity), idle };
     notify({ type: 'groups', groups: [...this.#entries.set(id, entry).keys()] });
     return entry;
   }
 
-  async #close(id: string): Promise<string[]> {
+  /** It saves first, so that a client which learns of the end can rely on the stored login. */
+  async #closeInactive(id: string, idleMs: number): Promise<void> {
+    await this.browser.keeper.save().catch(warnOfUnsaved);
+    const reason = `Idle limit: no activity for ${idleMs / 1000} s. Connect again, or raise idleSeconds.`;
+    await this.#close(id, reason).catch(warnOfUnsaved);
+    this.onExpiry();
+  }
+
+  async #close(id: string, reason?: string): Promise<string[]> {
     const entry = this.#entries.get(id);
     this.#entries.delete(id);
     notify({ type: 'groups', groups: [...this.#entries.keys()] });
     entry?.idle.restart(Infinity);
-    return entry?.group.close() ?? [];
+    return entry?.group.close(reason) ?? [];
   }
 }

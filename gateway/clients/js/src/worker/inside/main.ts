@@ -5,7 +5,7 @@ import { createInterface } from 'node:readline';
 import { hasCode } from '../../errors.js';
 import { ignore } from '../../tabs.js';
 import { HttpError, jsonServer } from '../http.js';
-import type { Order, Purpose } from '../messages.js';
+import type { Order } from '../messages.js';
 import { Agents } from './agents.js';
 import { Check } from './check.js';
 import { IdleTimer, dismiss } from './clients.js';
@@ -29,7 +29,7 @@ function fail(error: Error): void {
 }
 
 /** Begins the work for a lease, and returns what takes the further orders. */
-function begin(purpose: Purpose, launcher: Launcher): (order: Order) => void {
+function begin({ purpose, options }: Extract<Order, { type: 'begin' }>, launcher: Launcher): (order: Order) => void {
   const end = new AbortController();
   let [isIdle, isDraining, isEnding] = [false, false, false];
   const endIfUnused = () => {
@@ -37,7 +37,7 @@ function begin(purpose: Purpose, launcher: Launcher): (order: Order) => void {
     isEnding = true;
     notify({ type: 'idle' });
   };
-  const service: Service = new { agents: Agents, check: Check, login: Login }[purpose](launcher, endIfUnused);
+  const service: Service = new { agents: Agents, check: Check, login: Login }[purpose](launcher, endIfUnused, options);
   const idle = new IdleTimer(IDLE_MS, () => {
     isIdle = true;
     endIfUnused();
@@ -79,7 +79,7 @@ export async function serve(browser: string): Promise<void> {
       proveIsolation(order.canary, launcher, ports).then(() => notify({ type: 'tested' }), fail);
     } else if (order.type === 'begin') {
       Object.assign(process.env, { PSP_ENDPOINT: `http://${store}`, PSP_API_KEY: order.password });
-      take = begin(order.purpose, launcher);
+      take = begin(order, launcher);
     } else take(order);
   }
   process.exit(1);
