@@ -309,11 +309,16 @@ impl Call {
 
     /// Reads and decodes the body. The time for this does not count towards the request's deadline.
     pub(crate) async fn body(&mut self) -> Result<ReceivedBody, ApiError> {
-        let body = std::mem::take(self.body.get_mut());
+        let body = self.take_body();
         let share = self.app.admission.for_tenant(self.caller.tenant);
         let (limits, headers) = (&self.app.limits, &self.parts.headers);
         let permit = self.permit();
         body::read(share, limits, headers, body, MAX_DOCUMENT_BYTES, permit).await
+    }
+
+    /// The body as it arrives, for a handler that passes it on. The handler bounds its size and time.
+    pub(crate) fn take_body(&mut self) -> Body {
+        std::mem::take(self.body.get_mut())
     }
 
     /// Reads a body that must be JSON.

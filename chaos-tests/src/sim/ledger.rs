@@ -203,6 +203,7 @@ fn invoice_total(month: Month, sessions: usize) -> i64 {
         periods: Vec::new(),
         spending_cap: None,
         cap_refuses_use: false,
+        browser_idle_seconds: 0,
         alerts: Vec::new(),
         residency: Residency::new(&[], |_| true, region()).expect("no region is named"),
         replication: ReplicationSettings::default(),

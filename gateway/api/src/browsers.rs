@@ -1,6 +1,6 @@
 //! Hosted browsers, the checks that they run, and the leases of their workers.
 
-use model::shard::browsers::Purpose;
+use model::shard::browsers::{BrowserFailure, Purpose};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -8,7 +8,8 @@ use utoipa::ToSchema;
 use crate::sessions::Outcome;
 
 /// The options of `connect`. Other fields, such as `headless`, are ignored.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
 pub struct ConnectInput {
     /// The page of the first tab.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -16,6 +17,51 @@ pub struct ConnectInput {
     /// How long that page may take, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout: Option<f64>,
+    /// Whether a name without a session gets an empty one.
+    #[serde(skip_serializing)]
+    pub create: Option<bool>,
+    /// Becomes the session's proxy. The text of its `server` is accepted too.
+    #[serde(skip_serializing)]
+    #[schema(value_type = Option<ProxyInput>)]
+    pub proxy: Option<Value>,
+    /// The `width` and `height` of pages, if this request starts the browser.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub viewport: Option<Value>,
+    /// Such as `de-CH`, if this request starts the browser.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub locale: Option<Value>,
+    /// Such as `Europe/Zurich`, if this request starts the browser.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub timezone_id: Option<Value>,
+    /// Replaces the tenant's `browserIdleSeconds` for these tabs. 0 means no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 86_400)]
+    pub idle_seconds: Option<u32>,
+    /// Whether every site that changes is saved, and not only the login's own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub all_sites: Option<bool>,
+}
+
+/// A proxy for all hosted browsers of a session. Other fields, such as `bypass`, are ignored.
+#[derive(Deserialize, ToSchema)]
+pub struct ProxyInput {
+    /// `http://HOST:PORT`, `https://HOST:PORT` or `socks5://HOST:PORT`. It may contain `USER:PASSWORD@`.
+    pub server: String,
+    /// At most 255 bytes.
+    pub username: Option<String>,
+    /// At most 255 bytes. It is stored encrypted, and never returned.
+    pub password: Option<String>,
+}
+
+/// The proxy of a session, without its credentials.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct StoredProxy {
+    /// Null if the session has none.
+    #[schema(required)]
+    pub server: Option<String>,
 }
 
 /// A group of tabs in the session's browser.
@@ -35,6 +81,9 @@ pub struct Connected {
     pub session_name: String,
     /// The domains of its cookies.
     pub domains: Vec<String>,
+    /// The options that the browser does not follow.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// Its document.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     #[schema(value_type = Object, required)]
@@ -95,6 +144,8 @@ pub struct CaptureInput {
     pub description: Option<String>,
     /// The tags of a new session.
     pub tags: Option<Vec<String>>,
+    /// Whether every site that has changed is saved, and not only the login's own.
+    pub all_sites: Option<bool>,
 }
 
 /// A saved login.
@@ -112,7 +163,7 @@ pub struct Captured {
     pub cookie_count: u64,
     /// The number of its origins with storage.
     pub origin_count: u64,
-    /// The risks of a copy.
+    /// The sites that were left out, and the risks of a copy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -130,6 +181,17 @@ pub struct Download {
     /// Its id.
     pub id: String,
     /// The name that the site suggests.
+    pub name: String,
+    /// Its size.
+    pub bytes: u64,
+}
+
+/// A file that a group's tabs can attach. It ends with the group.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Upload {
+    /// Its path in the browser, for a file input.
+    pub path: String,
+    /// The name that pages see.
     pub name: String,
     /// Its size.
     pub bytes: u64,
@@ -163,6 +225,9 @@ pub struct LoginBrowserInput {
     /// The person's screen.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub viewport: Option<ViewerScreen>,
+    /// Whether a name without a session gets an empty one. It needs `url`.
+    #[serde(skip_serializing)]
+    pub create: Option<bool>,
 }
 
 /// The screen of a live view.
@@ -246,6 +311,9 @@ pub struct LeaseReport {
     /// Whether the browser has ended.
     #[serde(default)]
     pub ended: bool,
+    /// Why it has ended without its last save.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<BrowserFailure>,
 }
 
 /// A renewed lease.

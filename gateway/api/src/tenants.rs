@@ -49,6 +49,9 @@ pub struct Tenant {
     /// Whether the spending cap also refuses the first read or write of an older session in a month.
     #[serde(default)]
     pub spending_cap_refuses_use: bool,
+    /// Seconds without activity after which an agent's tabs in a hosted browser are saved and closed. 0 means no limit.
+    #[serde(default)]
+    pub browser_idle_seconds: u32,
     /// The monthly amounts at which it gets an alert.
     pub alerts_micro_dollars: Vec<i64>,
     /// The only regions that store its sessions and keys. Null means all regions.
@@ -110,6 +113,10 @@ pub struct TenantInput {
     /// Whether the spending cap also refuses the first read or write of an older session in a month.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub spending_cap_refuses_use: Option<bool>,
+    /// Seconds without activity after which an agent's tabs in a hosted browser are saved and closed. 0 means no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 86_400)]
+    pub browser_idle_seconds: Option<u32>,
     /// The monthly amounts at which it gets an alert.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Vec<u64>>, max_items = 16)]
@@ -153,6 +160,10 @@ pub struct OperatorTenantInput {
     /// Whether the spending cap also refuses the first read or write of an older session in a month.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub spending_cap_refuses_use: Option<bool>,
+    /// Seconds without activity after which an agent's tabs in a hosted browser are saved and closed. 0 means no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 86_400)]
+    pub browser_idle_seconds: Option<u32>,
     /// The monthly amounts at which it gets an alert.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alerts_micro_dollars: Option<Vec<i64>>,

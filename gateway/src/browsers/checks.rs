@@ -10,7 +10,7 @@ use futures::stream::FuturesUnordered;
 use http::Method;
 use model::id::SessionKey;
 use model::shard::browsers::{CheckEnd, CheckSchedule, CheckStep, Purpose};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::admission::{check_session, store};
@@ -43,7 +43,7 @@ pub(crate) async fn run(
     };
     let visit = async {
         check_session(app, key, None).await?;
-        let remote = start::browser(app, key, Purpose::Check).await?;
+        let remote = start::browser(app, key, Purpose::Check, &Value::Null).await?;
         remote
             .ask::<CheckResult>(
                 Method::POST,

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `admission.rs` | which tenants may have a browser, and where |
 //! | `start.rs` | finds or starts the browser of a session |
+//! | `proxy.rs` | the proxy of a session's browsers |
 //! | `remote.rs` | requests to a running browser |
 //! | `tokens.rs` | the tokens with which a worker uses a leased session |
 //! | `tickets.rs` | addresses that need no key |
@@ -11,6 +12,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod checks;
+pub(crate) mod proxy;
 pub(crate) mod remote;
 pub(crate) mod start;
 pub(crate) mod tickets;

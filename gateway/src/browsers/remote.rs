@@ -70,24 +70,20 @@ impl Remote<'_> {
         body: &Value,
     ) -> Result<Response<Incoming>, ApiError> {
         let response = exchange(self.pipe().await.ok_or_else(lost_worker)?, request, body).await?;
-        let code = match response.status() {
-            StatusCode::OK | StatusCode::SWITCHING_PROTOCOLS => return Ok(response),
-            StatusCode::BAD_REQUEST => Code::InvalidRequest,
-            StatusCode::NOT_FOUND => Code::BrowserNotFound,
-            StatusCode::CONFLICT => Code::BrowserBusy,
-            StatusCode::TOO_MANY_REQUESTS => Code::BrowserLimit,
-            _ => Code::BrowserFailed,
-        };
-        let body: Value = read(response).await.unwrap_or_default();
-        let error = body["error"].as_str().map_or_else(
-            || code.into(),
-            |text| ApiError::new(code, text.chars().take(MAX_ERROR).collect::<String>()),
-        );
-        Err(if code == Code::BrowserLimit {
-            error.retry_after(Duration::from_mins(1))
-        } else {
-            error
-        })
+        accepted(response).await
+    }
+
+    /// Streams a body to the browser, and returns its small response. The caller bounds the time.
+    pub(crate) async fn stream<T: DeserializeOwned>(
+        self,
+        request: Builder,
+        body: Body,
+    ) -> Result<T, ApiError> {
+        let request = request
+            .body(body)
+            .map_err(|_invalid| Code::InvalidRequest)?;
+        let sent = pipes::send(self.pipe().await.ok_or_else(lost_worker)?, request).await;
+        read(accepted(sent.map_err(|_broken| lost_worker())?).await?).await
     }
 
     /// The same, for a small response.
@@ -98,6 +94,34 @@ impl Remote<'_> {
         body: &Value,
     ) -> Result<T, ApiError> {
         read(self.send(self.request(method, path), body).await?).await
+    }
+}
+
+async fn accepted(response: Response<Incoming>) -> Result<Response<Incoming>, ApiError> {
+    match response.status() {
+        StatusCode::OK | StatusCode::SWITCHING_PROTOCOLS => Ok(response),
+        _ => Err(refusal(response).await),
+    }
+}
+
+/// The client's error for a worker's refusal.
+pub(super) async fn refusal(response: Response<Incoming>) -> ApiError {
+    let code = match response.status() {
+        StatusCode::BAD_REQUEST => Code::InvalidRequest,
+        StatusCode::NOT_FOUND => Code::BrowserNotFound,
+        StatusCode::CONFLICT => Code::BrowserBusy,
+        StatusCode::TOO_MANY_REQUESTS => Code::BrowserLimit,
+        _ => Code::BrowserFailed,
+    };
+    let body: Value = read(response).await.unwrap_or_default();
+    let error = body["error"].as_str().map_or_else(
+        || code.into(),
+        |text| ApiError::new(code, text.chars().take(MAX_ERROR).collect::<String>()),
+    );
+    if code == Code::BrowserLimit {
+        error.retry_after(Duration::from_mins(1))
+    } else {
+        error
     }
 }
 
@@ -122,7 +146,7 @@ pub(super) async fn exchange(
         .map_err(|_broken| lost_worker())
 }
 
-async fn read<T: DeserializeOwned>(response: Response<Incoming>) -> Result<T, ApiError> {
+pub(super) async fn read<T: DeserializeOwned>(response: Response<Incoming>) -> Result<T, ApiError> {
     let read = timeout(RESPONSE_TIMEOUT, pipes::read_json(response)).await;
     Ok(read.ok().and_then(Result::ok).ok_or(Code::BrowserFailed)?)
 }

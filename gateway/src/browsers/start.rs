@@ -5,15 +5,18 @@
 
 use std::time::Duration;
 
+use document::sharing::Proxy;
 use http::{Method, StatusCode};
 use model::id::{RegionId, SessionKey};
 use model::shard::browsers::{Booking, Lease, Purpose};
 use model::tenant::Residency;
-use serde_json::json;
+use serde::Deserialize;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::admission::{paying_tenant, store};
-use super::remote::{Remote, SEARCH_PAUSE, exchange};
+use super::admission::{has_pool, paying_tenant, store};
+use super::proxy;
+use super::remote::{Remote, SEARCH_PAUSE, exchange, read, refusal};
 use super::tokens::Token;
 use crate::app::App;
 use crate::error::{ApiError, Code};
@@ -22,39 +25,48 @@ use crate::metrics::count_browser_start;
 /// How long a request waits for a free place on a worker.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The session's browser for a purpose. It may still be starting.
-pub(crate) async fn browser(
-    app: &App,
+/// What a worker needs to run a session's browser, beside the lease.
+struct Offer<'a> {
+    key: SessionKey,
+    proxy: Option<Proxy>,
+    /// Those of `connect`, or null.
+    options: &'a Value,
+}
+
+/// A worker's response to an offer that it has taken.
+#[derive(Deserialize)]
+struct Taken {
+    #[serde(default)]
+    proxies: bool,
+}
+
+/// The session's browser for a purpose. It may still be starting, with the `options` of `connect`.
+pub(crate) async fn browser<'a>(
+    app: &'a App,
     key: SessionKey,
     purpose: Purpose,
-) -> Result<Remote<'_>, ApiError> {
+    options: &Value,
+) -> Result<Remote<'a>, ApiError> {
     let (store, end) = (store(app)?, Instant::now() + QUEUE_TIMEOUT);
     let residency = paying_tenant(app, key.tenant)?.residency;
     let (mut id, mut is_retry) = (0, false);
     loop {
-        let leases = store.leases(key.tenant).await?;
-        if let Some(lease) = leases
-            .into_iter()
-            .find(|lease| (lease.session, lease.purpose) == (key.session, purpose))
-        {
+        let (leases, proxy) = tokio::try_join!(running(app, key), proxy::stored(app, key))?;
+        let offer = Offer {
+            key,
+            proxy,
+            options,
+        };
+        if let Some(lease) = leases.into_iter().find(|lease| lease.purpose == purpose) {
             let remote = Remote { app, lease };
-            let is_taken = residency.allows(lease.region) && offer(remote, key).await?;
+            let is_taken = residency.allows(lease.region) && offer.send(remote).await?;
             if lease.id == id {
                 count_browser_start(if is_taken { "started" } else { "failed" });
             }
             if is_taken {
                 return Ok(remote);
             }
-            store
-                .book(
-                    key.tenant,
-                    Booking {
-                        lease: lease.id,
-                        minutes: 0,
-                        has_ended: true,
-                    },
-                )
-                .await?;
+            release(remote, key).await?;
         }
         if Instant::now() >= end {
             count_browser_start("no_worker");
@@ -63,7 +75,7 @@ pub(crate) async fn browser(
         if std::mem::replace(&mut is_retry, true) {
             sleep(2 * SEARCH_PAUSE).await;
         }
-        if let Some((region, worker)) = choose_worker(app, key, &residency).await? {
+        if let Some((region, worker)) = choose_worker(app, &offer, &residency).await? {
             let now = app.clock.now();
             id = rand::random();
             let lease = Lease {
@@ -75,6 +87,7 @@ pub(crate) async fn browser(
                 started: now,
                 renewed: now,
                 minutes: 0,
+                failure: None,
             };
             if !store.start(key.tenant, lease).await? {
                 let limit = store.terms(key.tenant)?.concurrent;
@@ -89,39 +102,106 @@ pub(crate) async fn browser(
     }
 }
 
-/// Whether the lease's worker runs its browser, from now on if not before.
-async fn offer(remote: Remote<'_>, key: SessionKey) -> Result<bool, ApiError> {
-    let Some(pipe) = remote.pipe().await else {
-        return Ok(false);
+/// Ends those browsers of a session that do not use its proxy. Each saves first.
+pub(crate) async fn follow_proxy(app: &App, key: SessionKey) -> Result<(), ApiError> {
+    if !has_pool(app).await {
+        return Ok(());
+    }
+    let (leases, proxy) = tokio::try_join!(running(app, key), proxy::stored(app, key))?;
+    let offer = Offer {
+        key,
+        proxy,
+        options: &Value::Null,
     };
-    let token = Token::of(key.tenant, &remote.lease).seal(remote.app);
-    let body = json!({"token": token, "session": key.session.to_string(), "purpose": remote.lease.purpose});
-    Ok(exchange(pipe, remote.request(Method::PUT, ""), &body)
-        .await?
-        .status()
-        == StatusCode::OK)
+    for lease in leases {
+        let remote = Remote { app, lease };
+        if !offer.send(remote).await? {
+            release(remote, key).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The leases of a session's browsers.
+async fn running(app: &App, key: SessionKey) -> Result<Vec<Lease>, ApiError> {
+    let mut leases = store(app)?.leases(key.tenant).await?;
+    leases.retain(|lease| lease.session == key.session && lease.failure.is_none());
+    Ok(leases)
+}
+
+/// Ends a lease whose worker does not run its browser as it was offered.
+async fn release(remote: Remote<'_>, key: SessionKey) -> Result<(), ApiError> {
+    let booking = Booking {
+        lease: remote.lease.id,
+        minutes: 0,
+        has_ended: true,
+    };
+    store(remote.app)?.book(key.tenant, booking).await?;
+    Ok(())
+}
+
+impl Offer<'_> {
+    /// Whether the lease's worker runs its browser, from now on if not before. Fails if the proxy does not work.
+    async fn send(&self, remote: Remote<'_>) -> Result<bool, ApiError> {
+        let Some(pipe) = remote.pipe().await else {
+            return Ok(false);
+        };
+        let proxy = self.proxy.as_ref().map(|proxy| {
+            json!({"server": proxy.server, "username": proxy.username, "password": proxy.password})
+        });
+        let body = json!({
+            "token": Token::of(self.key.tenant, &remote.lease).seal(remote.app),
+            "session": self.key.session.to_string(),
+            "purpose": remote.lease.purpose,
+            "proxy": proxy,
+            "options": self.options,
+        });
+        let response = exchange(pipe, remote.request(Method::PUT, ""), &body).await?;
+        match response.status() {
+            StatusCode::OK => Ok(self.proxy.is_none() || read::<Taken>(response).await?.proxies),
+            StatusCode::UNPROCESSABLE_ENTITY => {
+                release(remote, self.key).await?;
+                Err(refusal(response).await)
+            }
+            _ => Ok(false),
+        }
+    }
 }
 
 /// A worker with a free place. Sites may end a login whose country changes, so all gateways prefer the same region, and
 /// take the next one only if that has no worker at all.
 async fn choose_worker(
     app: &App,
-    key: SessionKey,
+    offer: &Offer<'_>,
     residency: &Residency,
 ) -> Result<Option<(RegionId, u64)>, ApiError> {
+    let key = offer.key;
     let birth = key.session.birth_region();
     let home = app.sessions.successor(birth, key.tenant).unwrap_or(birth);
     let mut regions = app.sessions.regions();
     regions.retain(|region| residency.allows(*region));
     regions.sort_by_key(|region| (*region != home, *region));
     let mut may_get_workers = !residency.is_pinned();
+    let mut has_old_workers = false;
     for region in regions {
-        match app.workers.survey(&*app.sessions, region).await {
-            Some(survey) if !survey.workers.is_empty() => {
-                return Ok(survey.choose().map(|worker| (region, worker)));
-            }
-            survey => may_get_workers |= survey.is_none_or(|survey| survey.has_key),
+        let Some(mut survey) = app.workers.survey(&*app.sessions, region).await else {
+            may_get_workers = true;
+            continue;
+        };
+        if offer.proxy.is_some() {
+            has_old_workers |= survey.workers.iter().any(|(_, status)| !status.proxies);
+            survey.workers.retain(|(_, status)| status.proxies);
         }
+        if !survey.workers.is_empty() {
+            return Ok(survey.choose().map(|worker| (region, worker)));
+        }
+        may_get_workers |= survey.has_key;
+    }
+    if has_old_workers {
+        return Err(ApiError::new(
+            Code::BrowserUnavailable,
+            "The login has a proxy, which the workers are too old to use: ask the operator to upgrade them",
+        ));
     }
     if !may_get_workers {
         return Err(ApiError::new(

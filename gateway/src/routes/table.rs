@@ -10,7 +10,7 @@ use api::activity::Activity;
 use api::browsers::{
     Browsers, CaptureInput, Captured, CheckResult, CheckSchedule, ClosedGroup, ConnectInput,
     Connected, Downloads, LeaseReport, LeaseToken, LiveView, LoginBrowser, LoginBrowserInput,
-    ScheduleInput,
+    ProxyInput, ScheduleInput, StoredProxy, Upload,
 };
 use api::device::{
     DeviceCodes, DeviceDecision, DeviceInput, DeviceRequest, DeviceToken, DeviceTokenInput,
@@ -43,7 +43,7 @@ use http::Method;
 use model::format::Format;
 
 use super::account::{self, payment, plans};
-use super::browsers::{capture, checks, connect, people, running, workers};
+use super::browsers::{capture, checks, connect, files, people, proxy, running, workers};
 use super::handler::Handler;
 use super::notation::{
     DELETE_IN_TENANT, DELETE_SESSION, HOSTED, Kind, MANAGE_TENANT, NO_KEY, PAY, READ_COSTS,
@@ -51,14 +51,14 @@ use super::notation::{
     by_id, outcome, plain, public, rows, sharing, socket, worker,
 };
 use super::openapi::parts::{
-    AFTER_GENERATION, AFTER_RECORD, AS_OF, BASE, BEFORE_RECORD, BREAK_LOCK, CONFLICT, CONSISTENCY,
-    CURSOR, ETAG, EXPORT_FORMAT, FAILURE, FIRST_DAY, FROM_VERSION, GENERATIONS, HEALTH_FILTER,
-    IDEMPOTENCY, IF_MATCH, IF_NONE_MATCH, INPUT_FORMAT, INPUT_URL, INTERRUPTED, KEPT, LABEL,
-    LAST_DAY, LAST_EVENT_ID, LEADER, LIMIT, LOADED, LOCATION, LOCK, MEMBER, NAME, OF_MONTH,
-    OF_SITE, OFFSET, ONLY_CREATE, OUTPUT_FORMAT, PARTIAL, PLAYWRIGHT, PREFER, PREFER_ROTATION,
-    PREFER_TURN, PREFIX, REFRESH, REPLACE, SEARCH_LIMIT, SEEN, SHARING, SINCE, SITE_FILTER,
-    SITE_GROUP, SITES, STALENESS, TAG, TICKET, TOKEN, UNUSABLE, URL, WARNING, WHOLE, WITH_DOCUMENT,
-    WITH_HEALTH, WORKER_REGION,
+    AFTER_GENERATION, AFTER_RECORD, ALL_SITES, AS_OF, BASE, BEFORE_RECORD, BREAK_LOCK, CONFLICT,
+    CONSISTENCY, CURSOR, ETAG, EXPORT_FORMAT, FAILURE, FILE_NAME, FIRST_DAY, FROM_VERSION,
+    GENERATIONS, HEALTH_FILTER, IDEMPOTENCY, IDLE_SECONDS, IF_MATCH, IF_NONE_MATCH, INPUT_FORMAT,
+    INPUT_URL, INTERRUPTED, KEPT, LABEL, LAST_DAY, LAST_EVENT_ID, LEADER, LIMIT, LOADED, LOCATION,
+    LOCK, MEMBER, NAME, OF_MONTH, OF_SITE, OFFSET, ONLY_CREATE, OUTPUT_FORMAT, PARTIAL, PLAYWRIGHT,
+    PREFER, PREFER_ROTATION, PREFER_TURN, PREFIX, REFRESH, REPLACE, SEARCH_LIMIT, SEEN, SHARING,
+    SINCE, SITE_FILTER, SITE_GROUP, SITES, STALENESS, TAG, TICKET, TOKEN, UNUSABLE, URL, WARNING,
+    WHOLE, WITH_DOCUMENT, WITH_HEALTH, WORKER_REGION,
 };
 use super::openapi::schemas::{
     events, file, form, input_forms, json, json_lines, ledger, merge_patch, messages, nothing,
@@ -200,17 +200,26 @@ pub const ROUTES: &[Route] = rows! {
     DELETE "/api/v2/sessions/{id}/refresh" WRITE_SESSION Direct sharing!(sites::cancel_refresh),
         cancelRefresh "Cancels a refresh that has not spent the token, or ends an interruption.".since(Format::SHARING).coordination(Finishing)
         .parameters(&[LOCK, OF_SITE, INTERRUPTED, TICKET]).answer(200, json::<Sites>, &[SHARING, NAME]);
-    POST "/api/v2/sessions/{id}/connect" WRITE_SESSION Direct by_id!(connect::connect),
+    POST "/api/v2/sessions/{id}/connect" WRITE_SESSION Direct plain!(connect::connect),
         connectSession "Opens a group of tabs in the session's hosted browser, and returns its CDP address."
         .parameters(&[IDEMPOTENCY]).optional_body(json::<ConnectInput>).ok(json::<Connected>).errors(HOSTED);
     GET "/api/v2/sessions/{id}/cdp" WRITE_SESSION Direct socket!(connect::session_cdp),
         sessionCdp "Opens a CDP WebSocket to the session's hosted browser, with tabs of its own."
-        .answer(101, nothing, &[]).errors(RELAYED);
+        .parameters(&[IDLE_SECONDS, ALL_SITES]).answer(101, nothing, &[]).errors(RELAYED);
     GET "/api/v2/sessions/{id}/cdp/json/version" WRITE_SESSION Direct by_id!(connect::version),
         sessionCdpVersion "Returns that browser's version and WebSocket address, as Chromium does.".ok(object).errors(HOSTED);
-    POST "/api/v2/sessions/{id}/login-browser" WRITE_SESSION Direct by_id!(people::log_in),
+    POST "/api/v2/sessions/{id}/login-browser" WRITE_SESSION Direct plain!(people::log_in),
         openLoginBrowser "Starts an empty browser in which a person logs the session in again.".console(Free)
         .optional_body(json::<LoginBrowserInput>).answer(201, json::<LoginBrowser>, &[]).errors(HOSTED);
+    GET "/api/v2/sessions/{id}/proxy" READ_SESSION Direct by_id!(proxy::show),
+        showProxy "Returns the address of the proxy that the session's hosted browsers use.".console(Free)
+        .since(Format::BROWSER_SETTINGS).ok(json::<StoredProxy>);
+    PUT "/api/v2/sessions/{id}/proxy" WRITE_SESSION Direct by_id!(proxy::set),
+        setProxy "Stores that proxy. The session's running browsers save and end if it is another one."
+        .since(Format::BROWSER_SETTINGS).body(json::<ProxyInput>).ok(json::<StoredProxy>).errors(&[502]);
+    DELETE "/api/v2/sessions/{id}/proxy" WRITE_SESSION Direct by_id!(proxy::remove),
+        removeProxy "Removes that proxy. The browsers that use it save and end."
+        .since(Format::BROWSER_SETTINGS).ok(json::<StoredProxy>).errors(&[502]);
     GET "/api/v2/sessions/{id}/check" READ_SESSION Waiting by_id!(checks::show),
         showCheckSchedule "Returns when the cluster checks the session.".console(Free).ok(json::<CheckSchedule>).errors(&[501]);
     PUT "/api/v2/sessions/{id}/check" WRITE_SESSIONS Waiting by_id!(checks::schedule),
@@ -230,9 +239,12 @@ pub const ROUTES: &[Route] = rows! {
     POST "/api/v2/browsers/{id}/capture" WRITE_SESSION Direct plain!(capture::capture),
         captureBrowser "Saves the browser's login now, and optionally a copy.".parameters(&[IDEMPOTENCY])
         .optional_body(json::<CaptureInput>).ok(json::<Captured>).errors(&[402, 409, 410, 423, 451, 502]);
-    GET "/api/v2/browsers/{id}/downloads" WRITE_SESSION Direct plain!(running::downloads),
+    POST "/api/v2/browsers/{id}/uploads" WRITE_SESSION Direct plain!(files::upload),
+        uploadFile "Gives a group of tabs a file that its pages can attach.".parameters(&[FILE_NAME])
+        .body(file).answer(201, json::<Upload>, &[]).errors(HOSTED);
+    GET "/api/v2/browsers/{id}/downloads" WRITE_SESSION Direct plain!(files::downloads),
         listDownloads "Lists the files that a group of tabs has downloaded.".ok(json::<Downloads>).errors(HOSTED);
-    GET "/api/v2/browsers/{id}/downloads/{download}" WRITE_SESSION Direct plain!(running::download),
+    GET "/api/v2/browsers/{id}/downloads/{download}" WRITE_SESSION Direct plain!(files::download),
         readDownload "Returns a downloaded file.".ok(file).errors(HOSTED);
     POST "/api/v2/browsers/{id}/view" WRITE_SESSION Direct plain!(people::open_view),
         openLiveView "Returns the address of a live view, and notes that in the audit log.".console(Free)
@@ -269,7 +281,7 @@ pub const ROUTES: &[Route] = rows! {
         readSessionV1 "Returns a session with the fields of version 1."
         .parameters(&[CONSISTENCY, IF_NONE_MATCH, IF_MATCH, SEEN])
         .answer(200, json::<SessionV1>, &[ETAG, TOKEN, STALENESS]).answer(304, nothing, &[ETAG, TOKEN, STALENESS]);
-    POST "/api/v1/sessions/{id}/connect" WRITE_SESSION Direct by_id!(connect::connect),
+    POST "/api/v1/sessions/{id}/connect" WRITE_SESSION Direct plain!(connect::connect),
         connectSessionV1 "Opens a group of tabs, as in version 2."
         .parameters(&[IDEMPOTENCY]).optional_body(json::<ConnectInput>).ok(json::<Connected>).errors(HOSTED);
     DELETE "/api/v1/browsers/{id}" WRITE_SESSION Direct plain!(running::close),
@@ -278,7 +290,7 @@ pub const ROUTES: &[Route] = rows! {
     GET "/api/v2/tenant" READ_COSTS Control plain!(tenants::show),
         showTenant "Returns the key's tenant.".console(Free).ok(json::<Tenant>);
     PATCH "/api/v2/tenant" MANAGE_TENANT Control plain!(tenants::change),
-        changeTenant "Changes the tenant's title, spending cap and alerts.".console(Free)
+        changeTenant "Changes the tenant's title, spending cap, alerts and idle limit for browsers.".console(Free)
         .optional_body(json::<TenantInput>).ok(json::<Tenant>);
     GET "/api/v2/keys" MANAGE_TENANT Control plain!(tenants::keys),
         listKeys "Lists the tenant's API keys, without their texts.".console(Free).ok(json::<Keys>);

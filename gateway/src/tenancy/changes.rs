@@ -22,6 +22,9 @@ pub(crate) fn owner_changes(input: TenantInput) -> Vec<TenantChange> {
         input
             .spending_cap_refuses_use
             .map(TenantChange::CapRefusesUse),
+        input
+            .browser_idle_seconds
+            .map(TenantChange::BrowserIdleSeconds),
         input.alerts_micro_dollars.map(TenantChange::Alerts),
     ];
     changes.into_iter().flatten().collect()
@@ -36,6 +39,7 @@ pub(crate) fn operator_changes(
         title: input.title,
         spending_cap_micro_dollars: input.spending_cap_micro_dollars,
         spending_cap_refuses_use: input.spending_cap_refuses_use,
+        browser_idle_seconds: input.browser_idle_seconds,
         alerts_micro_dollars: input.alerts_micro_dollars,
     });
     changes.extend(input.plan.map(TenantChange::Plan));
@@ -76,6 +80,7 @@ fn text_of(change: &TenantChange) -> String {
         TenantChange::RemoveMember(name) => format!("no member {name}"),
         TenantChange::SpendingCap(cap) => format!("spending cap {}", to_json(cap)),
         TenantChange::CapRefusesUse(refuses) => format!("spending cap refuses use {refuses}"),
+        TenantChange::BrowserIdleSeconds(seconds) => format!("idle limit of browsers {seconds}"),
         TenantChange::Alerts(alerts) => format!("alerts {}", to_json(alerts)),
         TenantChange::Replication(copies) => format!("copies {}", to_json(copies)),
         TenantChange::CopiesFollowPlan(follows) => format!("copies follow plan {follows}"),

@@ -100,6 +100,7 @@ pub(crate) fn shown(
         members: tenant.members.iter().map(member).collect(),
         spending_cap_micro_dollars: tenant.spending_cap,
         spending_cap_refuses_use: tenant.cap_refuses_use,
+        browser_idle_seconds: tenant.browser_idle_seconds,
         alerts_micro_dollars: tenant.alerts.clone(),
         regions: residency
             .is_pinned()

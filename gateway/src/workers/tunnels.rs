@@ -28,6 +28,9 @@ pub(crate) struct Status {
     places: u16,
     browsers: u16,
     draining: bool,
+    /// Whether it follows a login's proxy. A worker of release 0.11.0 would ignore one.
+    #[serde(default)]
+    pub(crate) proxies: bool,
 }
 
 /// The workers at some nodes.

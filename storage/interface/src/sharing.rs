@@ -6,7 +6,7 @@ use std::fmt;
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
-use document::sharing::{Health, SiteChange, SiteStatus, StoredAnswer};
+use document::sharing::{Health, Proxy, SiteChange, SiteStatus, StoredAnswer};
 use model::id::Version;
 use model::sharing::LockToken;
 use model::tagged::Added;
@@ -59,6 +59,10 @@ pub enum ShareOp {
         /// How long to wait. The request's `not_after` must be later.
         wait: Duration,
     },
+    /// Reads the proxy of the session's hosted browsers. Needs format 17.
+    Proxy,
+    /// Replaces or removes that proxy. Needs format 17.
+    SetProxy(Option<Proxy>),
 }
 
 impl ShareOp {
@@ -67,7 +71,7 @@ impl ShareOp {
     pub const fn is_read(&self) -> bool {
         matches!(
             self,
-            Self::Inspect { .. } | Self::Answers { .. } | Self::AwaitHealth { .. }
+            Self::Inspect { .. } | Self::Answers { .. } | Self::AwaitHealth { .. } | Self::Proxy
         )
     }
 
@@ -89,6 +93,8 @@ pub struct SharingReport {
     pub failure: Added<Option<LockFailure>>,
     /// The live lock.
     pub lock: Option<LockStatus>,
+    /// Only for [`ShareOp::Proxy`]. Since format 17.
+    pub proxy: Added<Option<Proxy>>,
     /// Whether the session's client encrypts it. Not set for a request that changes the lock, except for a turn.
     pub is_encrypted: bool,
     /// The sites, in the order of their names. Empty for a request that changes the lock, except for a turn.

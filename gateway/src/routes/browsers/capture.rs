@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use super::target::{Group, waiting};
+use super::target::{Group, Warnings, waiting};
 use crate::address::Address;
 use crate::answers;
 use crate::auth::Permission;
@@ -47,10 +47,28 @@ struct Document<'a> {
     browser_context: Option<&'a RawValue>,
 }
 
+/// Reads the browser's response: its login, unless none was wanted, and its warnings.
+async fn receive(call: &Call, response: Body) -> Result<(ReceivedBody, Vec<String>), ApiError> {
+    let share = call.app.admission.for_tenant(call.caller.tenant);
+    let login = body::read(
+        share,
+        &call.app.limits,
+        &HeaderMap::new(),
+        response,
+        MAX_DOCUMENT_BYTES,
+        call.permit(),
+    )
+    .await?;
+    let bytes = login.bytes.clone();
+    let warnings = sized(bytes.len(), move || serde_json::from_slice(&bytes)).await?;
+    let warnings: Warnings = warnings.map_err(|_invalid| Code::BrowserFailed)?;
+    Ok((login, warnings.bounded()))
+}
+
 /// Writes a copy to `target`, or else to a new session. A retry is recognized by its `request`, whatever the login is then.
 async fn copy(
     call: &Call,
-    login: Body,
+    login: ReceivedBody,
     target: Option<SessionId>,
     input: CaptureInput,
     request: ReceivedBody,
@@ -59,16 +77,6 @@ async fn copy(
         RequiredPermissions::Key(Permission::Write, Scope::Sessions).check(&call.caller)?;
         check_spending(call).await?;
     }
-    let share = call.app.admission.for_tenant(call.caller.tenant);
-    let login = body::read(
-        share,
-        &call.app.limits,
-        &HeaderMap::new(),
-        login,
-        MAX_DOCUMENT_BYTES,
-        call.permit(),
-    )
-    .await?;
     let needs_login = target.is_some()
         || input
             .origins
@@ -124,21 +132,28 @@ pub(crate) async fn capture(mut call: Call) -> Result<Response, ApiError> {
             ),
             None => input.name.is_none().then_some(own),
         };
-        let origins = json!({"origins": input.origins.as_deref().unwrap_or_default()});
+        let wanted = json!({
+            "origins": input.origins.as_deref().unwrap_or_default(),
+            "allSites": input.all_sites == Some(true),
+            "withoutDocument": target == Some(own),
+        });
         let login = group
             .remote
             .send(
                 group.remote.request(Method::POST, &group.path("/capture")),
-                &origins,
+                &wanted,
             )
             .await?;
         Ok((own, target, Body::new(login.into_body())))
     })
     .await?;
-    let (session, warnings) = if target == Some(own) {
-        (own, Vec::new())
+    let (login, mut warnings) = receive(&call, login).await?;
+    let session = if target == Some(own) {
+        own
     } else {
-        copy(&call, login, target, input, request).await?
+        let (session, risks) = copy(&call, login, target, input, request).await?;
+        warnings.extend(risks);
+        session
     };
     let stored = fetch_with(
         &call,

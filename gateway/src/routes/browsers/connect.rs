@@ -4,24 +4,34 @@ use std::time::Duration;
 
 use api::browsers::{ConnectInput, Connected};
 use axum::response::Response;
+use document::sharing::Proxy;
 use http::{Method, StatusCode};
-use interface::UseKind;
+use interface::{Failure, UseKind};
+use model::format::Format as DataFormat;
 use model::id::SessionKey;
 use model::shard::browsers::Purpose;
-use serde_json::{Map, Value};
+use model::tenant::MAX_IDLE_SECONDS;
+use serde_json::{Map, Value, json};
 
 use super::socket::Socket;
-use super::target::{Group, check_pool, input, origin, session, waiting};
+use super::target::{Group, Warnings, check_pool, input, origin, session, waiting};
+use super::{creation, proxy};
+use crate::browsers::admission::active_tenant;
+use crate::browsers::proxy::parse as parse_proxy;
 use crate::browsers::{start, tickets};
 use crate::call::{Call, IDEMPOTENCY_KEY};
-use crate::error::ApiError;
+use crate::error::{ApiError, Code};
 use crate::etag::Format;
 use crate::respond::Answer;
 use crate::routes::forms::render;
 use crate::routes::revisions::fetch_with;
+use crate::routes::sharing::input::flag;
 
 /// The longest life of a browser.
 const ADDRESS_LIFETIME: Duration = Duration::from_hours(24);
+/// Carries the options of a connection to the stable address.
+const OPTIONS: &str = "psp-options";
+const OLD_WORKER: &str = "The worker is too old for `viewport`, `locale`, `timezoneId` and `idleSeconds`, and has ignored them.";
 
 /// A repeated request gets the group of its first try.
 fn group_number(call: &Call) -> u64 {
@@ -45,22 +55,74 @@ async fn used_session(call: &Call) -> Result<SessionKey, ApiError> {
     Ok(SessionKey::new(call.caller.tenant, session))
 }
 
+/// The options for the worker. Without an idle limit of their own, they get the tenant's.
+fn options_of(call: &Call, mut given: ConnectInput) -> Result<Value, ApiError> {
+    if given.idle_seconds > Some(MAX_IDLE_SECONDS) {
+        let text = "idleSeconds is from 1 to 86400, or 0 for no limit";
+        return Err(ApiError::new(Code::InvalidRequest, text));
+    }
+    let usual = active_tenant(&call.app, call.caller.tenant)?.browser_idle_seconds;
+    given.idle_seconds.get_or_insert(usual);
+    Ok(api::to_json(&given))
+}
+
+/// The checked body of `connect`.
+struct Wishes {
+    may_create: bool,
+    proxy: Option<Proxy>,
+    /// Whether it has an option that a worker of release 0.11.0 ignores.
+    needs_new_worker: bool,
+    options: Value,
+}
+
+impl Wishes {
+    async fn read(call: &mut Call) -> Result<Self, ApiError> {
+        let mut given: ConnectInput = input(call).await?;
+        let is_none = |proxy: &Value| [json!(false), json!(""), json!({})].contains(proxy);
+        let proxy = given.proxy.take().filter(|proxy| !is_none(proxy));
+        if proxy.is_some() && call.app.tenancy.format() < DataFormat::BROWSER_SETTINGS {
+            return Err(Failure::Upgrading.into());
+        }
+        let identity = [&given.viewport, &given.locale, &given.timezone_id];
+        Ok(Self {
+            may_create: given.create == Some(true),
+            proxy: proxy.map(parse_proxy).transpose()?,
+            needs_new_worker: identity.iter().any(|it| it.is_some())
+                || given.idle_seconds > Some(0),
+            options: options_of(call, given)?,
+        })
+    }
+}
+
 pub(crate) async fn connect(mut call: Call) -> Result<Response, ApiError> {
+    let wishes = match Wishes::read(&mut call).await {
+        Ok(wishes) => wishes,
+        Err(error) => return check_pool(&call).await.and(Err(error)),
+    };
+    creation::resolve(&call, wishes.may_create).await?;
     let key = used_session(&call).await?;
-    let options = api::to_json(&input::<ConnectInput>(&mut call).await?);
     let origin = origin(&call, "ws")?;
-    let group = waiting(&call, async {
+    if wishes.proxy.is_some() {
+        proxy::store(&call, wishes.proxy).await?;
+    }
+    let (group, opened) = waiting(&call, async {
         let group = Group {
-            remote: start::browser(&call.app, key, Purpose::Agents).await?,
+            remote: start::browser(&call.app, key, Purpose::Agents, &wishes.options).await?,
             number: group_number(&call),
         };
-        group
+        let path = group.path("");
+        let opened: Warnings = group
             .remote
-            .ask::<Value>(Method::PUT, &group.path(""), &options)
+            .ask(Method::PUT, &path, &wishes.options)
             .await?;
-        Ok(group)
+        Ok((group, opened))
     })
     .await?;
+    let warnings = if opened.warnings.is_none() && wishes.needs_new_worker {
+        vec![OLD_WORKER.to_owned()]
+    } else {
+        opened.bounded()
+    };
     // Read again, so that no document is held during the wait.
     let stored = fetch_with(&call, call.read_request()?).await?;
     let (summary, path) = (
@@ -75,6 +137,7 @@ pub(crate) async fn connect(mut call: Call) -> Result<Response, ApiError> {
         session_id: key.session.to_string(),
         session_name: summary.name.clone(),
         domains: summary.domains.clone(),
+        warnings,
         session: Value::Null,
     });
     // The document goes out as it is, because its checksum depends on the order of its fields.
@@ -103,13 +166,26 @@ pub(crate) async fn group_cdp(call: Call) -> Result<Response, ApiError> {
     .await
 }
 
+/// The options that the stable address takes.
+fn options_in_query(call: &Call) -> Result<ConnectInput, ApiError> {
+    let idle_seconds = call.query()?.get("idleSeconds").map(str::parse).transpose();
+    let invalid = |_other| ApiError::new(Code::InvalidQuery, "`idleSeconds` must be whole seconds");
+    Ok(ConnectInput {
+        idle_seconds: idle_seconds.map_err(invalid)?,
+        all_sites: Some(flag(call, "allSites")?),
+        ..ConnectInput::default()
+    })
+}
+
 pub(crate) async fn session_cdp(call: Call) -> Result<Response, ApiError> {
     call.resolve_name().await?;
     let (key, socket) = (used_session(&call).await?, Socket::of(&call)?);
+    let options = options_of(&call, options_in_query(&call)?)?;
     waiting(&call, async {
-        let remote = start::browser(&call.app, key, Purpose::Agents).await?;
+        let remote = start::browser(&call.app, key, Purpose::Agents, &options).await?;
+        let request = remote.request(Method::GET, "/cdp");
         socket
-            .relay(&call, remote, remote.request(Method::GET, "/cdp"))
+            .relay(&call, remote, request.header(OPTIONS, options.to_string()))
             .await
     })
     .await
@@ -119,7 +195,7 @@ pub(crate) async fn session_cdp(call: Call) -> Result<Response, ApiError> {
 pub(crate) async fn version(call: Call) -> Result<Response, ApiError> {
     let (key, origin) = (session(&call).await?, origin(&call, "ws")?);
     let mut version: Map<String, Value> = waiting(&call, async {
-        start::browser(&call.app, key, Purpose::Agents)
+        start::browser(&call.app, key, Purpose::Agents, &Value::Null)
             .await?
             .ask(Method::GET, "/version", &Value::Null)
             .await

@@ -3,17 +3,22 @@
 //! | file | routes |
 //! |---|---|
 //! | `connect.rs` | CDP: `connect`, and the stable address of a session |
-//! | `running.rs` | lists and closes browsers; downloads |
+//! | `running.rs` | lists and closes browsers |
+//! | `files.rs` | uploads and downloads |
+//! | `proxy.rs` | the proxy of a session's browsers |
 //! | `capture.rs` | saves or copies a browser's login |
 //! | `people.rs` | live view, and logging in again |
 //! | `checks.rs` | checks and their schedules |
 //! | `workers.rs` | a worker's tunnel and leases |
-//! | `target.rs`, `socket.rs` | no route: finds a request's browser; relays a WebSocket |
+//! | `target.rs`, `creation.rs`, `socket.rs` | no route: finds a request's browser; creates its session; relays a WebSocket |
 
 pub(super) mod capture;
 pub(super) mod checks;
 pub(super) mod connect;
+mod creation;
+pub(super) mod files;
 pub(super) mod people;
+pub(super) mod proxy;
 pub(super) mod running;
 mod socket;
 mod target;

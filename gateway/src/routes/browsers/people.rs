@@ -7,7 +7,9 @@ use axum::response::Response;
 use http::{Method, StatusCode};
 use model::shard::browsers::Purpose;
 use model::tenant::account::PersonId;
+use serde_json::Value;
 
+use super::creation;
 use super::socket::Socket;
 use super::target::{Group, input, session, waiting};
 use crate::browsers::admission::{active_tenant, paying_tenant};
@@ -108,13 +110,23 @@ pub(crate) async fn view(call: Call) -> Result<Response, ApiError> {
 }
 
 pub(crate) async fn log_in(mut call: Call) -> Result<Response, ApiError> {
+    let given = input::<LoginBrowserInput>(&mut call).await;
+    let may_create = given.as_ref().is_ok_and(|given| given.create == Some(true));
+    if may_create {
+        check_trusted(&call)?;
+        if given.as_ref().is_ok_and(|given| given.url.is_none()) {
+            let text = "A new login has no page yet: give `url` beside `create`";
+            return Err(ApiError::new(Code::InvalidRequest, text));
+        }
+    }
+    creation::resolve(&call, may_create).await?;
     let key = session(&call).await?;
-    let options = api::to_json(&input::<LoginBrowserInput>(&mut call).await?);
+    let options = api::to_json(&given?);
     check_trusted(&call)?;
     paying_tenant(&call.app, key.tenant)?;
     waiting(&call, async {
         audit(&call, "browser.login", &key.session.to_string()).await?;
-        let remote = start::browser(&call.app, key, Purpose::Login).await?;
+        let remote = start::browser(&call.app, key, Purpose::Login, &Value::Null).await?;
         remote
             .send(
                 remote

@@ -1,21 +1,19 @@
-//! Lists and closes running browsers, and hands out their downloads.
+//! Lists and closes running browsers.
 
 use std::time::Duration;
 
-use api::browsers::{Browser, Browsers, ClosedGroup, Downloads};
+use api::browsers::{Browser, Browsers, ClosedGroup};
 use api::sessions::{Outcome, Status};
-use axum::body::Body;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use http::{Method, StatusCode, header};
-use http_body_util::BodyExt as _;
+use http::{Method, StatusCode};
 use model::date::format_date;
 use model::shard::browsers::Lease;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
-use super::target::{Group, browser_id, check_pool, may_see, waiting};
+use super::target::{Group, Warnings, browser_id, check_pool, may_see, waiting};
 use crate::answers::outcome;
 use crate::browsers::admission::store;
 use crate::browsers::remote::Remote;
@@ -35,12 +33,6 @@ struct Groups {
     groups: Vec<String>,
 }
 
-#[derive(Deserialize)]
-struct Warnings {
-    #[serde(default)]
-    warnings: Vec<String>,
-}
-
 async fn rows(call: &Call, lease: Lease, end: Instant) -> Result<Vec<Browser>, ApiError> {
     let (remote, now) = (
         Remote {
@@ -49,7 +41,7 @@ async fn rows(call: &Call, lease: Lease, end: Instant) -> Result<Vec<Browser>, A
         },
         call.app.clock.now(),
     );
-    if lease.is_overdue(now) || !may_see(call, lease.session).await? {
+    if lease.is_overdue(now) || lease.failure.is_some() || !may_see(call, lease.session).await? {
         return Ok(Vec::new());
     }
     let mut groups: Vec<u64> =
@@ -99,67 +91,31 @@ pub(crate) async fn list(call: Call) -> Result<Response, ApiError> {
         .await
 }
 
-pub(crate) async fn close(call: Call) -> Result<Response, ApiError> {
-    let closed = waiting(&call, async {
-        let group = Group::in_path(&call).await?;
-        let Warnings { warnings } = group
-            .remote
-            .ask(Method::DELETE, &group.path(""), &Value::Null)
-            .await?;
-        let outcome = Outcome {
-            id: group.id(),
-            ..outcome(group.remote.lease.session, Status::Closed)
-        };
-        Ok(ClosedGroup { outcome, warnings })
-    })
-    .await?;
-    Answer::ok(&closed).send(&call).await
-}
-
-pub(crate) async fn downloads(call: Call) -> Result<Response, ApiError> {
-    let downloads: Downloads = waiting(&call, async {
-        let group = Group::of_agents(&call).await?;
-        group
-            .remote
-            .ask(Method::GET, &group.path("/downloads"), &Value::Null)
-            .await
-    })
-    .await?;
-    Answer::ok(&downloads).send(&call).await
-}
-
-pub(crate) async fn download(call: Call) -> Result<Response, ApiError> {
-    let place = call.app.admission.acquire_watch(call.caller.tenant)?;
-    let file = waiting(&call, async {
-        let (group, id) = (Group::of_agents(&call).await?, call.item());
-        if !id
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
-        {
-            return Err(ApiError::new(
-                Code::InvalidRequest,
-                "Name the file by its `id` in the list of downloads",
-            ));
+/// Closes the group in the path. For a browser that has failed, the warning is the cause.
+async fn close_group(call: &Call) -> Result<ClosedGroup, ApiError> {
+    let group = Group::running_or_failed(call).await?;
+    let warnings = if let Some(text) = group.failure() {
+        vec![text]
+    } else {
+        let path = group.path("");
+        match group.remote.ask(Method::DELETE, &path, &Value::Null).await {
+            Ok(warnings) => Warnings::bounded(warnings),
+            // It may have failed since the lease was read.
+            Err(error) if error.code() == Code::BrowserNotFound => {
+                let failed = Group::running_or_failed(call).await.ok();
+                vec![failed.and_then(Group::failure).ok_or(error)?]
+            }
+            Err(error) => return Err(error),
         }
-        group
-            .remote
-            .send(
-                group
-                    .remote
-                    .request(Method::GET, &group.path(&format!("/downloads/{id}"))),
-                &Value::Null,
-            )
-            .await
-    })
-    .await?;
-    let body = file.into_body().map_err(move |error| {
-        let _held_while_sending = &place;
-        error
-    });
-    // A site's file must never be shown at the console's origin.
-    let headers = [
-        (header::CONTENT_TYPE, "application/octet-stream"),
-        (header::CONTENT_DISPOSITION, "attachment"),
-    ];
-    Ok((headers, Body::new(body)).into_response())
+    };
+    let outcome = Outcome {
+        id: group.id(),
+        ..outcome(group.remote.lease.session, Status::Closed)
+    };
+    Ok(ClosedGroup { outcome, warnings })
+}
+
+pub(crate) async fn close(call: Call) -> Result<Response, ApiError> {
+    let closed = waiting(&call, close_group(&call)).await?;
+    Answer::ok(&closed).send(&call).await
 }

@@ -6,7 +6,8 @@ use http::header;
 use http::uri::Authority;
 use interface::wait_released;
 use model::id::{SessionId, SessionKey};
-use model::shard::browsers::{Lease, Purpose};
+use model::shard::browsers::{BrowserFailure, Lease, Purpose};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::address::visible;
@@ -19,6 +20,26 @@ use crate::tenancy::parse_json;
 /// Largest body of these routes, in bytes.
 const MAX_INPUT: usize = 64 * 1024;
 
+/// Most warnings of a browser that a response has.
+const MAX_WARNINGS: usize = 20;
+/// Longest such warning, in characters.
+const MAX_WARNING: usize = 1000;
+
+/// The warnings in a browser's response.
+#[derive(Deserialize)]
+pub(super) struct Warnings {
+    /// A worker of release 0.11.0 has them only when a group closes.
+    pub(super) warnings: Option<Vec<String>>,
+}
+
+impl Warnings {
+    pub(super) fn bounded(self) -> Vec<String> {
+        let kept = self.warnings.into_iter().flatten().take(MAX_WARNINGS);
+        kept.map(|text| text.chars().take(MAX_WARNING).collect())
+            .collect()
+    }
+}
+
 /// A group of tabs in a browser. Group 0 is the whole browser.
 #[derive(Clone, Copy)]
 pub(super) struct Group<'a> {
@@ -29,6 +50,15 @@ pub(super) struct Group<'a> {
 impl<'a> Group<'a> {
     /// The group in `/api/vN/browsers/ID`, if the caller may see its session.
     pub(super) async fn in_path(call: &'a Call) -> Result<Self, ApiError> {
+        let group = Self::running_or_failed(call).await?;
+        match group.failure() {
+            Some(text) => Err(ApiError::new(Code::BrowserNotFound, text)),
+            None => Ok(group),
+        }
+    }
+
+    /// The same, also for a browser that has failed within the last minutes.
+    pub(super) async fn running_or_failed(call: &'a Call) -> Result<Self, ApiError> {
         let id = call
             .parts
             .uri
@@ -68,6 +98,17 @@ impl<'a> Group<'a> {
             ));
         }
         Ok(group)
+    }
+
+    /// Why the browser has ended without its last save, if it has.
+    pub(super) fn failure(self) -> Option<String> {
+        let cause = match self.remote.lease.failure? {
+            BrowserFailure::Memory => "was ended because it used too much memory",
+            BrowserFailure::Crash => "has crashed, or could not save",
+        };
+        Some(format!(
+            "The browser {cause}. Its changes since the last save are lost."
+        ))
     }
 
     pub(super) fn id(self) -> String {

@@ -9,6 +9,7 @@ use axum::extract::{FromRequestParts as _, WebSocketUpgrade};
 use axum::response::Response;
 use http::request::Parts;
 use http::{Request, StatusCode};
+use model::format::Format;
 use model::id::RegionId;
 use model::service::GatewayInfo;
 use model::shard::browsers::Booking;
@@ -133,6 +134,7 @@ pub(crate) async fn lease(app: Arc<App>, request: Request<Body>) -> Result<Respo
         token,
         minutes,
         ended,
+        failure,
     } = parse_json(
         &body
             .map_err(|_late| Code::RequestTimeout)?
@@ -141,6 +143,12 @@ pub(crate) async fn lease(app: Arc<App>, request: Request<Body>) -> Result<Respo
     let token = Token::open(&app, &token)?;
     if !ended {
         check_permitted(&app, token).await?;
+    } else if let Some(failure) = failure
+        && app.tenancy.format() >= Format::BROWSER_SETTINGS
+    {
+        store(&app)?
+            .fail(token.key().tenant, token.lease, failure)
+            .await?;
     }
     let was_live = store(&app)?
         .book(

@@ -155,6 +155,12 @@ parameters! {
     FAILURE: query "failure", TEXT;
     /// Ends the interruption of the site and its group instead, so that the stored token can be sent once more.
     INTERRUPTED: query "interrupted", r#"{"type": "boolean", "default": false}"#;
+    /// Replaces the tenant's `browserIdleSeconds` for this connection. 0 means no limit.
+    IDLE_SECONDS: query "idleSeconds", r#"{"type": "integer", "minimum": 0, "maximum": 86400}"#;
+    /// Saves every site that changes, and not only the login's own.
+    ALL_SITES: query "allSites", r#"{"type": "boolean", "default": false}"#;
+    /// The file's name, without a folder. It is required.
+    FILE_NAME: query "name", TEXT;
     /// With `false`, `session.updated` has no `session`, although its schema requires one, and does not count as a read.
     WITH_DOCUMENT: query "document", r#"{"type": "boolean", "default": true}"#;
     /// Shows `savedGeneration` as of this version or ETag.

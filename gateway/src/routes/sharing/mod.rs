@@ -106,7 +106,7 @@ pub(super) fn request(
 }
 
 /// Carries out an operation on the session in the path.
-async fn carry_out(call: &Call, op: ShareOp) -> Result<WriteReply, ApiError> {
+pub(super) async fn carry_out(call: &Call, op: ShareOp) -> Result<WriteReply, ApiError> {
     carry_out_with(call, op, LockOptions::default()).await
 }
 
@@ -193,6 +193,6 @@ async fn ask_store(
 }
 
 /// The leader's report in the reply to an operation.
-fn report_of(reply: WriteReply) -> Result<SharingReport, ApiError> {
+pub(super) fn report_of(reply: WriteReply) -> Result<SharingReport, ApiError> {
     Ok(*reply.report.sharing.ok_or(Code::Internal)?)
 }

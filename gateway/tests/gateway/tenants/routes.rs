@@ -51,6 +51,9 @@ POST /api/v2/sessions/{id}/connect write session
 GET /api/v2/sessions/{id}/cdp write session
 GET /api/v2/sessions/{id}/cdp/json/version write session
 POST /api/v2/sessions/{id}/login-browser write session
+GET /api/v2/sessions/{id}/proxy read session
+PUT /api/v2/sessions/{id}/proxy write session
+DELETE /api/v2/sessions/{id}/proxy write session
 GET /api/v2/sessions/{id}/check read session
 PUT /api/v2/sessions/{id}/check write sessions
 DELETE /api/v2/sessions/{id}/check write sessions
@@ -59,6 +62,7 @@ GET /api/v2/browsers read session
 DELETE /api/v2/browsers/{id} write session
 GET /api/v2/browsers/{id}/cdp write session
 POST /api/v2/browsers/{id}/capture write session
+POST /api/v2/browsers/{id}/uploads write session
 GET /api/v2/browsers/{id}/downloads write session
 GET /api/v2/browsers/{id}/downloads/{download} write session
 POST /api/v2/browsers/{id}/view write session

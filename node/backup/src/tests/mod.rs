@@ -240,6 +240,7 @@ fn tenant() -> Tenant {
         periods: Vec::new(),
         spending_cap: None,
         cap_refuses_use: false,
+        browser_idle_seconds: 0,
         alerts: Vec::new(),
         residency: Residency::new(&[], |_| true, region(0)).expect("anywhere"),
         replication: ReplicationSettings::default(),

@@ -4,7 +4,9 @@ use async_trait::async_trait;
 use interface::{BrowserStore, Failure, Refused};
 use model::format::Format;
 use model::id::{GroupId, SessionKey, TenantId};
-use model::shard::browsers::{Booking, CheckSchedule, CheckStep, Lease, LeaseStep, MAX_SCHEDULES};
+use model::shard::browsers::{
+    Booking, BrowserFailure, CheckSchedule, CheckStep, Lease, LeaseStep, MAX_SCHEDULES,
+};
 use model::shard::{BillingStep, Outcome, Rejection};
 use model::tenant::BrowserTerms;
 use tokio::time::sleep;
@@ -104,6 +106,23 @@ impl BrowserStore for TenantStore {
                 }
                 _ => return Err(Failure::Unknown),
             }
+        }
+    }
+
+    async fn fail(
+        &self,
+        tenant: TenantId,
+        lease: u64,
+        failure: BrowserFailure,
+    ) -> Result<(), Failure> {
+        let node = &self.parts.core.node;
+        node.needs_format(Format::BROWSER_SETTINGS).map_err(fail)?;
+        match self
+            .change_leases(tenant, LeaseStep::Fail(lease, failure))
+            .await?
+        {
+            Outcome::Done { .. } => Ok(()),
+            _ => Err(Failure::Unknown),
         }
     }
 

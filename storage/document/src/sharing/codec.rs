@@ -31,6 +31,10 @@ impl SiteTable {
         for entry in &self.entries {
             write_entry(&mut out, entry);
         }
+        // A table without it has the bytes of format 16.
+        if let Some(proxy) = &self.proxy {
+            push_bytes(&mut out, &codec::encode(proxy));
+        }
         out
     }
 
@@ -53,6 +57,11 @@ impl SiteTable {
         while entries.len() < count {
             entries.push(read_entry(&mut input)?);
         }
+        let proxy = if input.0.is_empty() {
+            None
+        } else {
+            Some(codec::decode(input.bytes()?).ok()?)
+        };
         input.0.is_empty().then_some(Self {
             entries,
             coverage,
@@ -60,6 +69,7 @@ impl SiteTable {
             horizon,
             forgotten_generation,
             forgotten_refresh,
+            proxy,
         })
     }
 }

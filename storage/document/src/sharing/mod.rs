@@ -9,6 +9,7 @@
 //! | `change`, `settings` | reports and the steps of a refresh; patterns, groups and cookie names |
 //! | `hosts` | the check of each host, and when the login last worked and failed there |
 //! | `gains`, `renewal` | whether a save has a new login; which failing hosts it is for |
+//! | `proxy` | the proxy of the login's hosted browsers |
 //! | `answers` | the stored answers to refresh requests |
 //! | `marks` | the last good state of each site, and its last refresh |
 //! | `restoration`, `rollback` | the document of a rollback; its rules and its report |
@@ -28,6 +29,7 @@ mod history;
 mod hosts;
 mod marks;
 mod merge;
+mod proxy;
 mod renewal;
 mod restoration;
 mod rollback;
@@ -43,6 +45,7 @@ mod varint;
 pub use alerts::{CheckedAlerts, FiredAlert};
 pub use answers::Answers;
 pub use hosts::{Check, Evidence, Host, Sighting};
+pub use proxy::Proxy;
 pub use restoration::Restoration;
 pub use rollback::{RestoredSite, RollbackReport};
 pub use table::{MAX_ABSENT_SITES, MAX_SITES, SiteTable};

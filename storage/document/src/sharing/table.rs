@@ -6,6 +6,7 @@ use primitives::id::Version;
 use primitives::sharing::{MAX_ANSWER_BYTES, MAX_SESSION_ANSWER_BYTES, SharingRefusal};
 
 use super::entry::{Details, Entry, Login};
+use super::proxy::Proxy;
 use super::types::Circumstances;
 use crate::error::DocumentError;
 use crate::sections::Sections;
@@ -46,6 +47,8 @@ pub struct SiteTable {
     pub(super) forgotten_generation: u64,
     /// The last version in which a forgotten site may have a spent token.
     pub(super) forgotten_refresh: Version,
+    /// Since format 17.
+    pub(super) proxy: Option<Box<Proxy>>,
 }
 
 impl Default for SiteTable {
@@ -57,6 +60,7 @@ impl Default for SiteTable {
             horizon: Version::ZERO,
             forgotten_generation: 0,
             forgotten_refresh: Version::ZERO,
+            proxy: None,
         }
     }
 }
@@ -94,7 +98,10 @@ impl SiteTable {
     /// Whether the table knows nothing, and need not be stored.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty() && self.coverage == Coverage::All && self.horizon == Version::ZERO
+        self.entries.is_empty()
+            && self.coverage == Coverage::All
+            && self.horizon == Version::ZERO
+            && self.proxy.is_none()
     }
 
     /// Whether the client encrypts the login.

@@ -11,6 +11,11 @@ const MAX_CONCURRENT: u32 = 1000;
 /// The highest price of a minute: one dollar.
 const MAX_MINUTE_PRICE: i64 = 1_000_000;
 
+/// The idle limit of a tenant that is created in format 17 or later. Older tenants have none.
+pub const DEFAULT_IDLE_SECONDS: u32 = 15 * 60;
+/// The highest idle limit: the lifetime of a browser.
+pub const MAX_IDLE_SECONDS: u32 = 24 * 60 * 60;
+
 /// The limit and the price of hosted browsers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]

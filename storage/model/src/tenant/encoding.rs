@@ -26,6 +26,9 @@ impl Tenant {
     /// The oldest format in which this record can be stored.
     #[must_use]
     pub fn format(&self) -> Format {
+        if self.browser_idle_seconds > 0 {
+            return Format::BROWSER_SETTINGS;
+        }
         if !is_default(&self.account)
             || self
                 .members
@@ -66,6 +69,7 @@ impl Encode for Tenant {
         self.made_by.encode(encoder)?;
         Added(self.account.clone()).encode(encoder)?;
         self.suspended.encode(encoder)?;
+        Added(self.browser_idle_seconds).encode(encoder)?;
         self.erased.encode(encoder)?;
         self.terms.encode(encoder)?;
         self.limits.encode(encoder)?;
@@ -89,6 +93,7 @@ impl<C> Decode<C> for Tenant {
         let made_by = Decode::decode(decoder)?;
         let account = Added::<Account>::decode(decoder)?.0;
         let suspended = Decode::decode(decoder)?;
+        let browser_idle_seconds = Added::<u32>::decode(decoder)?.0;
         let erased = Decode::decode(decoder)?;
         let terms = Decode::decode(decoder)?;
         let limits = Decode::decode(decoder)?;
@@ -110,6 +115,7 @@ impl<C> Decode<C> for Tenant {
             created,
             made_by,
             account,
+            browser_idle_seconds,
             suspended,
             erased,
             terms,

@@ -40,7 +40,7 @@ mod webhook_kinds;
 mod webhook_store;
 
 pub use actor::Actor;
-pub use browsers::BrowserTerms;
+pub use browsers::{BrowserTerms, DEFAULT_IDLE_SECONDS, MAX_IDLE_SECONDS};
 pub use days::DayUsage;
 pub use fee::{Fee, Per};
 pub use key::{ApiKey, KeyEnd, KeyHash, KeyId, Role};
@@ -149,6 +149,8 @@ pub struct Tenant {
     pub replication_source: ReplicationSource,
     /// What it does without the operator. Since format 16.
     pub account: account::Account,
+    /// Seconds without activity after which an agent's tabs in a hosted browser are closed, or 0. Since format 17.
+    pub browser_idle_seconds: u32,
     /// The number of changes of this record.
     pub version: u64,
 }

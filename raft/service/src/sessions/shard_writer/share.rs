@@ -4,7 +4,7 @@
 //! keeps the session's write lock until it is applied, makes no version and is not billed. A repeated change is applied
 //! once while the session remembers its ticket.
 
-use document::sharing::{SiteChange, SiteTable};
+use document::sharing::{Answers, SiteChange, SiteTable};
 use interface::{LockStatus, Refused, ShareOp, SharingReport, WriteReply, WriteReport};
 use model::id::{SessionKey, Version};
 use model::shard::{
@@ -305,15 +305,17 @@ impl ShardWriter {
                     report.sites = table
                         .statuses(at, None, Some(site))
                         .map_err(Refused::Sharing)?;
-                    let summary = content::open_summary(&sealing_key, key, &live.summary)?;
                     let changed = (answers != stored).then_some(&answers);
                     share = Some(Share {
                         held: at.lock.filter(|_| needs_lock),
-                        update: Some(seal_sites(&sealing_key, key, &table, changed)),
-                        index_tokens: Some(self.tokenizer(job)?.of(&summary, Some(&table))),
-                        ..round.command()
+                        ..self.storing(round, live, &sealing_key, &table, changed)?
                     });
                 }
+            }
+            ShareOp::Proxy => report.proxy = Added(table.proxy().cloned()),
+            ShareOp::SetProxy(proxy) if !round.is_repeat() && table.proxy() != proxy.as_ref() => {
+                table.set_proxy(proxy.clone());
+                share = Some(self.storing(round, live, &sealing_key, &table, None)?);
             }
             _ => {}
         }
@@ -330,6 +332,24 @@ impl ShardWriter {
             Some(share) => self.propose_share(round, share, report).await,
             None => Ok(round.reply(report)),
         }
+    }
+
+    /// The command that stores a changed table. Without `answers`, the stored ones stay.
+    fn storing(
+        &self,
+        round: &ShareRound<'_>,
+        live: &Live,
+        sealing_key: &SealingKey,
+        table: &SiteTable,
+        answers: Option<&Answers>,
+    ) -> Result<Share, TryError> {
+        let key = round.job.session_key();
+        let summary = content::open_summary(sealing_key, key, &live.summary)?;
+        Ok(Share {
+            update: Some(seal_sites(sealing_key, key, table, answers)),
+            index_tokens: Some(self.tokenizer(round.job)?.of(&summary, Some(table))),
+            ..round.command()
+        })
     }
 
     /// Proposes a change. `report` is the answer if it is applied.

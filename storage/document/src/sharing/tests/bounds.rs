@@ -28,6 +28,25 @@ fn a_site_remembers_16_changes_and_128_once_the_session_is_shared() {
 }
 
 #[test]
+fn a_proxy_outlasts_saves_and_only_adds_to_the_stored_bytes() {
+    let mut session = Session::with("");
+    let before = session.table.encode();
+    let proxy = crate::sharing::Proxy {
+        server: "http://proxy.example:8080".into(),
+        username: "ada".into(),
+        password: "secret".into(),
+    };
+    session.table.set_proxy(Some(proxy.clone()));
+    assert!(!session.table.is_empty());
+    assert!(session.table.encode().starts_with(&before));
+    session.put("a=1");
+    session.put("");
+    let stored = SiteTable::decode(&session.table.encode()).unwrap();
+    assert_eq!(stored.proxy(), Some(&proxy));
+    assert!(!format!("{proxy:?}").contains("secret"));
+}
+
+#[test]
 fn the_table_stays_small() {
     for (sites, bytes) in [(4, 1024), (100, 17_000)] {
         let mut session = Session::with("");

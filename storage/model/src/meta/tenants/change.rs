@@ -66,6 +66,10 @@ impl Tenant {
             TenantChange::SpendingCap(Some(..0)) => return Err("a spending cap is at least 0"),
             TenantChange::SpendingCap(cap) => self.spending_cap = *cap,
             TenantChange::CapRefusesUse(refuses) => self.cap_refuses_use = *refuses,
+            TenantChange::BrowserIdleSeconds(seconds) if *seconds > tenant::MAX_IDLE_SECONDS => {
+                return Err("browserIdleSeconds is from 1 to 86400, or 0 for no limit");
+            }
+            TenantChange::BrowserIdleSeconds(seconds) => self.browser_idle_seconds = *seconds,
             TenantChange::Alerts(alerts) => {
                 if alerts.len() > MAX_ALERTS || alerts.iter().any(|at| *at < 0) {
                     return Err("a tenant has at most 16 alerts, and none is negative");

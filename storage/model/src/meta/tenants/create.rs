@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::accounts::index_people;
-use super::{OWN_PLAN, name_key, put, tenant_named};
+use super::{OWN_PLAN, load, name_key, put, tenant_named};
 use crate::calendar::Month;
 use crate::codec;
 use crate::format::Format;
@@ -13,8 +13,8 @@ use crate::meta::{Applied, MetaOutcome, MetaState};
 use crate::state::{Key, StateError, StateWrite};
 use crate::tenant::account::{Account, PersonId};
 use crate::tenant::{
-    self, Member, Plan, Plans, ReplicationSettings, ReplicationSource, Residency, Role, Tenant,
-    Term,
+    self, DEFAULT_IDLE_SECONDS, Member, Plan, Plans, ReplicationSettings, ReplicationSource,
+    Residency, Role, Tenant, Term,
 };
 use crate::time::UnixMillis;
 
@@ -88,6 +88,9 @@ impl NewTenant<'_> {
             };
             index_people(state, &BTreeSet::new(), &made)?;
         }
+        if state.format() >= Format::BROWSER_SETTINGS {
+            made.browser_idle_seconds = DEFAULT_IDLE_SECONDS;
+        }
         meta.derive_copies(&mut made, plans);
         put(state, &made);
         meta.place_records(state, id, &made.residency);
@@ -115,6 +118,17 @@ pub(in crate::meta) fn bootstrap(state: &mut impl StateWrite, meta: &mut MetaSta
     put(state, &own);
     state.put(name_key(&own.name), codec::encode(&own.id));
     meta.next_tenant = TenantId::DEFAULT.0.saturating_add(1);
+}
+
+/// Gives the tenant of a new cluster what its first format, the oldest, could not store.
+pub(super) fn complete_own(state: &mut impl StateWrite) -> Result<(), StateError> {
+    if state.format() >= Format::BROWSER_SETTINGS
+        && let Some(mut own) = load(state, TenantId::DEFAULT)?
+    {
+        own.browser_idle_seconds = DEFAULT_IDLE_SECONDS;
+        put(state, &own);
+    }
+    Ok(())
 }
 
 fn fresh(
@@ -151,6 +165,7 @@ fn fresh(
         replication: ReplicationSettings::default(),
         replication_source: ReplicationSource::Unrecorded,
         account: Account::default(),
+        browser_idle_seconds: 0,
         version: 1,
     }
 }

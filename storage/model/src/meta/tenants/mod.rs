@@ -7,6 +7,8 @@ mod accounts;
 mod change;
 mod copies;
 mod create;
+#[cfg(test)]
+mod idle_limit_tests;
 pub(super) mod plan_copies;
 mod plans;
 mod restore;
@@ -168,6 +170,8 @@ pub enum TenantChange {
     ChoosePlan(String),
     /// Its account. Since format 16.
     Account(AccountChange),
+    /// The idle limit of its hosted browsers, or 0 for none. Since format 17.
+    BrowserIdleSeconds(u32),
 }
 
 impl TenantChange {
@@ -182,6 +186,7 @@ impl TenantChange {
             Self::ChoosePlan(_) | Self::Account(_) | Self::SetMember(_, Role::Billing) => {
                 Format::ACCOUNTS
             }
+            Self::BrowserIdleSeconds(_) => Format::BROWSER_SETTINGS,
             Self::CapRefusesUse(_) => Format::PLAN_PERIODS,
             Self::CopiesFollowPlan(_) => Format::PLAN_COPIES,
             _ => Format::OLDEST,
@@ -391,6 +396,7 @@ pub(super) fn apply(
         }
         TenantCommand::NewCluster => {
             plans::complete(state, plans);
+            create::complete_own(state)?;
             Ok(MetaOutcome::Done)
         }
         TenantCommand::LedgerRestored(tenant) => {

@@ -36,6 +36,16 @@ pub enum Purpose {
     Login,
 }
 
+/// Why a browser has ended without its last save. Since format 17.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum BrowserFailure {
+    /// It, or its worker, has run out of memory or threads.
+    Memory,
+    /// Any other cause.
+    Crash,
+}
+
 /// The lease of a browser.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lease {
@@ -55,9 +65,11 @@ pub struct Lease {
     pub renewed: UnixMillis,
     /// The minutes that are booked.
     pub minutes: u32,
+    /// With it, the lease has ended. It stays until it expires, only to tell the browser's agents. Since format 17.
+    pub failure: Option<BrowserFailure>,
 }
 
-tagged_fields!(Lease { 1: id, 2: session, 3: purpose, 4: region, 5: worker, 6: started, 7: renewed, 8: minutes } optional {});
+tagged_fields!(Lease { 1: id, 2: session, 3: purpose, 4: region, 5: worker, 6: started, 7: renewed, 8: minutes } optional { 9: failure });
 
 impl Lease {
     /// A tenant's leases, including expired ones that no start has removed yet.
@@ -115,6 +127,8 @@ pub enum LeaseStep {
     /// Books minutes under the plan of this name, and renews or ends the lease. The outcome counts those that exceed the
     /// budget. An outdated budget is rejected with [`Rejection::Late`].
     Book(Booking, String, Option<MinuteBudget>),
+    /// Ends the lease with this id, and records why. Its last minutes can still be booked. Since format 17.
+    Fail(u64, BrowserFailure),
 }
 
 impl LeaseStep {
@@ -127,6 +141,7 @@ impl LeaseStep {
         match self {
             Self::Start(lease, limit) => start(state, tenant, *lease, *limit, now),
             Self::Book(booking, plan, budget) => book(state, tenant, *booking, plan, *budget, now),
+            Self::Fail(id, failure) => fail(state, tenant, *id, *failure),
         }
     }
 }
@@ -138,9 +153,10 @@ fn start(
     limit: u32,
     now: UnixMillis,
 ) -> Result<Outcome, StateError> {
-    let (expired, live): (Vec<_>, Vec<_>) = Lease::all(state, tenant)?
+    let (expired, mut live): (Vec<_>, Vec<_>) = Lease::all(state, tenant)?
         .into_iter()
         .partition(|lease| lease.is_expired(now));
+    live.retain(|lease| lease.failure.is_none());
     if live
         .iter()
         .any(|lease| (lease.session, lease.purpose) == (new.session, new.purpose))
@@ -166,6 +182,20 @@ fn start(
     };
     state.put(Key::BrowserLease(tenant, lease.id), codec::encode(&lease));
     Ok(Outcome::Done { changed: 1 })
+}
+
+fn fail(
+    state: &mut impl StateWrite,
+    tenant: TenantId,
+    id: u64,
+    failure: BrowserFailure,
+) -> Result<Outcome, StateError> {
+    let key = Key::BrowserLease(tenant, id);
+    if let Some(mut lease) = state::load::<Lease>(state, &key)? {
+        lease.failure = Some(failure);
+        state.put(key, codec::encode(&lease));
+    }
+    Ok(Outcome::Done { changed: 0 })
 }
 
 fn book(
@@ -203,7 +233,7 @@ fn book(
         MonthDetails::add_browser_minutes(state, tenant, month, plan, booked)?;
     }
     (lease.minutes, lease.renewed) = (lease.minutes.saturating_add(booked), now);
-    if booking.has_ended {
+    if booking.has_ended && lease.failure.is_none() {
         state.delete(key);
     } else {
         state.put(key, codec::encode(&lease));

@@ -11,4 +11,6 @@ mod leases;
 mod tests;
 
 pub use checks::{CheckEnd, CheckSchedule, CheckStep, MAX_SCHEDULES};
-pub use leases::{Booking, LEASE_LIFETIME, Lease, LeaseStep, MinuteBudget, Purpose};
+pub use leases::{
+    Booking, BrowserFailure, LEASE_LIFETIME, Lease, LeaseStep, MinuteBudget, Purpose,
+};

@@ -26,6 +26,7 @@ fn done(changed: u32) -> Outcome {
 
 fn lease(id: u64, session: u8, purpose: Purpose) -> Lease {
     Lease {
+        failure: None,
         id,
         session: SessionId::from_bytes([session; 16]),
         purpose,
@@ -63,6 +64,34 @@ fn book(
         step.apply(state, TENANT, at(seconds)).unwrap(),
         MonthDetails::browser_minutes(state, TENANT, MONTH).unwrap(),
     )
+}
+
+#[test]
+fn a_failed_lease_keeps_its_cause_and_takes_no_place() {
+    let mut state = MemoryState::default();
+    start(&mut state, lease(1, 1, Purpose::Agents), 0);
+    let end = Booking {
+        lease: 1,
+        minutes: 1,
+        has_ended: true,
+    };
+    for step in [
+        LeaseStep::Fail(1, BrowserFailure::Memory),
+        LeaseStep::Book(end, "payg".into(), None),
+    ] {
+        assert_eq!(step.apply(&mut state, TENANT, at(10)).unwrap(), done(0));
+    }
+    let failures = |state: &MemoryState| -> Vec<_> {
+        let leases = Lease::all(state, TENANT).unwrap();
+        leases.iter().map(|lease| lease.failure).collect()
+    };
+    assert_eq!(start(&mut state, lease(2, 1, Purpose::Agents), 11), done(1));
+    assert_eq!(failures(&state), [Some(BrowserFailure::Memory), None]);
+    assert_eq!(
+        start(&mut state, lease(3, 2, Purpose::Agents), 400),
+        done(1)
+    );
+    assert_eq!(failures(&state), [None]);
 }
 
 #[test]
