@@ -18,7 +18,7 @@ RUN rm -rf dist \
 FROM ${NODE_IMAGE}
 RUN apt-get update \
  && apt-get install -y --no-install-recommends bubblewrap ca-certificates chromium tini \
-    fonts-liberation fonts-noto-cjk fonts-noto-color-emoji \
+    fonts-liberation fonts-noto-cjk fonts-noto-color-emoji fonts-noto-core \
  && rm -rf /var/lib/apt/lists/* \
  && groupadd --gid 10001 worker \
  && useradd --uid 10001 --gid 10001 --home-dir /tmp --shell /usr/sbin/nologin --no-create-home worker

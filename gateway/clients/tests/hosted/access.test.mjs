@@ -35,6 +35,9 @@ async function opensNoBrowser(caller, { id, connection: { browserId } }) {
     `GET browsers/${browserId}/downloads/1`, `DELETE browsers/${browserId}`, `DELETE ../v1/browsers/${browserId}`,
   ]) await caller.refused(REFUSED, line, line.startsWith('POST') ? {} : undefined);
   await caller.refused(REFUSED, `PUT sessions/${id}/check`, { everySeconds: 300 });
+  await caller.refused(REFUSED, `PUT sessions/${id}/proxy`, { server: 'proxy.example:8080' });
+  await caller.refused(REFUSED, `DELETE sessions/${id}/proxy`);
+  await caller.refused(REFUSED, `POST browsers/${browserId}/uploads?name=list.json`, {});
   const headers = { Authorization: `Bearer ${caller.key}`, ...caller.headers };
   for (const path of [`sessions/${id}/cdp`, `browsers/${browserId}/cdp`, `browsers/${browserId}/view`]) {
     await assert.rejects(Cdp.open(`${node.http}/api/v2/${path}`, { headers }), REFUSED, path);
@@ -120,6 +123,7 @@ test("a lease's token opens its login, and no other login or route", RARE, async
   await store.refused(REFUSED, 'POST sessions', { name: 'new' });
   await store.refused(REFUSED, `PUT sessions/${id}/name`, { name: 'new' });
   await store.refused(REFUSED, `DELETE sessions/${id}`);
+  await store.refused(REFUSED, `GET sessions/${id}/proxy`);
   await opensNoBrowser(store, setting);
 
   const token = store.headers['PSP-Lease'];
@@ -128,6 +132,36 @@ test("a lease's token opens its login, and no other login or route", RARE, async
     await new Caller(node, key, { 'PSP-Lease': lease }).refused(REFUSED, `GET sessions/${id}`);
     await new Caller(node, key).refused(REFUSED, 'POST workers/lease', { token: lease, minutes: 1 });
   }
+});
+
+test('a worker of release 0.11.0 gets no login that has a proxy, and loses one that gets it', RARE, async () => {
+  const { tenant, connection } = await running();
+  const leases = worker.leases.size;
+  for (const name of ['shop', 'bank']) {
+    await tenant.ok(`PUT sessions/@${name}/proxy`, { server: 'proxy.example:8080' });
+    for (const route of ['connect', 'check', 'login-browser']) {
+      const { status, text } = await tenant.send(`POST sessions/@${name}/${route}`, {});
+      assert.match(`${status} ${text}`, /^501 .*workers are too old/);
+    }
+  }
+  assert.deepEqual([worker.leases.size, await worker.report(connection, 1)], [leases, 404]);
+  await tenant.ok('DELETE sessions/@bank/proxy');
+  assert.match((await tenant.connect('bank', { locale: 'de-CH' })).warnings[0], /too old for .*`locale`/);
+});
+
+test('`create` makes only what its key could save, and a refusal makes nothing', RARE, async () => {
+  const { tenant, otherId } = await running();
+  const prefix = await tenant.newKey({ prefix: 'bank*' });
+  const session = new Caller(node, (await tenant.ok(`POST sessions/${otherId}/keys`, { role: 'member' })).key);
+  for (const caller of [prefix, session, await tenant.newKey({ role: 'reader' })]) {
+    await caller.refused(REFUSED, 'POST sessions/@new/connect', { create: true });
+    await caller.refused(REFUSED, 'POST sessions/@new/login-browser', { create: true, url: 'https://shop.example' });
+  }
+  await tenant.refused(/400/, 'POST sessions/@new/connect', { create: true, proxy: 'ftp://proxy.example' });
+  await tenant.refused(/400/, 'POST sessions/@new/login-browser', { create: true });
+  await tenant.refused(/404/, 'GET sessions/@new');
+  assert.deepEqual((await prefix.connect('bank-2', { create: true })).session.cookies, []);
+  assert.equal((await session.connect('bank', { create: true })).session.cookies[0].value, 'secret');
 });
 
 test('a lease is not renewed after its end, a deletion or a suspension', RARE, async () => {

@@ -11,6 +11,8 @@ const SOCKS = { version: 5, connect: 1, anonymous: 0, password: 2, passwordVersi
 const ADDRESS_TYPE = { ipv4: 1, name: 3, ipv6: 4 };
 /** The status of a proxy that wants other credentials. */
 const UNAUTHORIZED = 407;
+/** Tinyproxy has this one for a wrong password. */
+const WRONG_PASSWORD = 401;
 /** It never resolves (RFC 6761), so a proxy can be tried without a visit to any site. */
 const NOWHERE = { host: 'psp-edge.invalid', port: 443 };
 /** A proxy checks the credentials first, and may then take long to give up that name. */
@@ -113,9 +115,10 @@ export class LoginProxy {
       await Promise.race([this.#tunnel(socket, NOWHERE, done.signal), sleep(TRIAL_MS)]);
     } catch (error) {
       const { status, code, message } = error as TunnelError & NodeJS.ErrnoException;
-      if (status !== undefined && status !== UNAUTHORIZED) return;
+      const isRefused = status === UNAUTHORIZED || status === WRONG_PASSWORD;
+      if (status !== undefined && !isRefused) return;
       const cause = code === 'ABORT_ERR' ? 'no response' : (code ?? message);
-      const why = status === UNAUTHORIZED ? 'it refuses the user name and password' : cause;
+      const why = isRefused ? 'it refuses the user name and password' : cause;
       const server = `${this.#url.protocol}//${this.#url.host}`;
       throw new HttpError(UNUSABLE_STATUS, `Cannot use the login's proxy ${server}: ${why}. Correct or remove it.`);
     } finally {

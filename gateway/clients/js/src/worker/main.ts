@@ -9,6 +9,7 @@ import { policyOf } from './addresses.js';
 import { Cluster } from './cluster.js';
 import type { WorkerOptions } from './command.js';
 import { dialer } from './egress.js';
+import { warnOfMissingFonts } from './fonts.js';
 import { jsonServer } from './http.js';
 import { findInstallation } from './installation.js';
 import { Counters, serveMetrics } from './metrics.js';
@@ -40,6 +41,7 @@ async function check(options: WorkerOptions): Promise<void> {
 export async function worker(options: WorkerOptions): Promise<void> {
   const own = Object.values(networkInterfaces()).flatMap((list = []) => list.map(({ address }) => address));
   const dial = dialer(policyOf(options.allow ?? [], own), resolverFor(options.allow ?? []));
+  await warnOfMissingFonts();
   if (options.check) return check(options);
   const [cluster, installation, counters] = [new Cluster(options.keyFile), findInstallation(options), new Counters()];
   const spares = new Spares(installation, options.prestart);
