@@ -18,6 +18,7 @@ import { startCluster } from './support/cluster.mjs';
 import { decide } from './support/home.mjs';
 import { CLIENTS, run as runProgram } from './support/programs.mjs';
 import { startWorker } from './support/worker.mjs';
+import { checksum, startFileSite } from './worker/file-site.mjs';
 
 const RARE = { skip: !process.env.RARE && 'part of `make test-tools`' };
 const SITE = '127.0.0.1';
@@ -72,7 +73,7 @@ function guide(page, languages, follow) {
       };
       const reader = new Reader({ page, language, home, env, replacements });
       await reader.prepare();
-      await follow({ reader, shop, keyFor, psp: clientOf(env.PSP_API_KEY) });
+      await follow({ t, reader, shop, keyFor, psp: clientOf(env.PSP_API_KEY) });
       assert.equal(shop.counts.reuses, 0);
     });
   }
@@ -184,6 +185,18 @@ guide('guides/hosted-browsers.md', { js: RARE, python: {} }, async ({ reader, sh
     await worker.stop();
   }
   assert.deepEqual([shop.counts.logins, shop.counts.refreshes > 0], [1, true]);
+});
+
+guide('guides/hosted-files.md', { js: RARE, python: RARE }, async ({ t, reader, psp }) => {
+  const site = await startFileSite(t, 1_000);
+  reader.replacements = { 'https://shop.example': site.url };
+  await psp.save('shop', COOKIES);
+  const worker = await startWorker(cluster, { args: ['--allow', 'shop.localhost', '--prestart', '0'] });
+  await reader.follow().finally(worker.stop);
+  assert.deepEqual(site.received, { 'invoice.txt': checksum('Tea, 3 boxes\n') });
+  for (const file of ['report.bin', 'saved/report.bin']) {
+    assert.equal(checksum(readFileSync(join(reader.cwd, file))), site.offered);
+  }
 });
 
 guide('guides/refresh-tokens.md', { js: RARE, python: RARE }, async ({ reader, shop }) => {

@@ -15,6 +15,7 @@ import { folderWith } from './support/commands.mjs';
 import { makeCertificates } from './support/network.mjs';
 import { CLIENTS, run } from './support/programs.mjs';
 import { descendants, listen, startHosting } from './worker/hosting.mjs';
+import { inSandboxes } from './worker/sandbox-files.mjs';
 
 let hosting;
 
@@ -56,7 +57,8 @@ test('it runs from an installed package, hides the project, and leaves no proces
   await run(['npm', 'install', '--install-links', source, playwright], { cwd });
   const worker = await start(t, { cwd, program: [join(cwd, 'node_modules/.bin/psp-edge')] });
   const { page } = await visit();
-  await assert.rejects(page.goto(`file://${cwd}/.env`), /ERR_FILE_NOT_FOUND/);
+  await assert.rejects(page.goto(`file://${cwd}/.env`), /ERR_BLOCKED_BY_ADMINISTRATOR/);
+  assert.deepEqual(inSandboxes(worker, `${cwd}/.env`), []);
   const pids = descendants(worker.pid);
   await worker.kill();
   const isGone = (pid) => !existsSync(`/proc/${pid}/exe`);

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { chmodSync, readFileSync } from 'node:fs';
+import { chmodSync, existsSync, readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -16,6 +16,7 @@ import { withoutBrowser } from './sharing/visitors.mjs';
 import { folderWith } from './support/commands.mjs';
 import { startRotatingSite } from './support/rotating-site.mjs';
 import { EMPTY, descendants, listen, startHosting } from './worker/hosting.mjs';
+import { inSandboxes } from './worker/sandbox-files.mjs';
 
 const SECRET = randomUUID();
 let hosting, worker;
@@ -95,11 +96,12 @@ test("a browser reaches neither the worker's files nor its network", ALWAYS, asy
   }
   assert.ok((await worker.metric('egress_refused_total')) >= refused + 4);
 
-  // CDP can choose another proxy, and open files.
+  // CDP can choose another proxy, and try to open files.
   const other = await browser.newContext({ proxy: { server: `127.0.0.1:${server.port}` } });
   await assert.rejects((await other.newPage()).goto(page.url()), /ERR_PROXY_CONNECTION_FAILED/);
   assert.equal(server.connections, 0);
-  await assert.rejects(page.goto(`file://${join(folder, 'planted')}`), /ERR_FILE_NOT_FOUND/);
+  await assert.rejects(page.goto(`file://${join(folder, 'planted')}`), /ERR_BLOCKED_BY_ADMINISTRATOR/);
+  assert.deepEqual(inSandboxes(worker, join(folder, 'planted')), []);
 
   const engines = descendants(worker.pid).filter((pid) => /worker-sandbox/.test(read(pid, 'cmdline')));
   assert.ok(engines.length > 0);
@@ -129,15 +131,19 @@ test("another tenant's browser is unreachable, and outlives a page that takes al
   const theirs = await other.connect(t, await other.store(), url);
   const ours = await hosting.connect(t, await hosting.store(), url);
   await theirs.page.goto('chrome://version');
-  const portFile = `file://${await theirs.page.innerText('#profile_path')}/../DevToolsActivePort`;
-  const port = parseInt(await (await theirs.page.goto(portFile)).text());
+  const portFile = `${await theirs.page.innerText('#profile_path')}/../DevToolsActivePort`;
+  const port = parseInt(readFileSync(inSandboxes(worker, portFile)[0], 'utf8'));
   const openDirectly = async ({ browser }) => {
     const context = await browser.newContext({ proxy: { server: url, bypass: '<-loopback>,127.0.0.1' } });
     return (await context.newPage()).goto(`http://127.0.0.1:${port}/json/version`);
   };
   assert.match(await (await openDirectly(theirs)).text(), /webSocketDebuggerUrl/);
   await assert.rejects(openDirectly(ours), /ERR_CONNECTION_REFUSED/);
-  await assert.rejects((await ours.context.newPage()).goto(portFile), /ERR_FILE_NOT_FOUND/);
+  await assert.rejects((await ours.context.newPage()).goto(`file://${portFile}`), /ERR_BLOCKED_BY_ADMINISTRATOR/);
+  await ours.page.goto('chrome://version');
+  const [ourProfile] = inSandboxes(worker, await ours.page.innerText('#profile_path'));
+  assert.ok(!existsSync(ourProfile.replace(/\/tmp\/.*/, portFile)));
+  await ours.page.goto(url);
 
   const takeMemory = 'window.kept = Array.from({ length: 24 }, () => new Uint8Array(2 ** 26).fill(1)); 0';
   await Promise.all([once(ours.browser, 'disconnected'), ours.page.evaluate(takeMemory).catch(() => undefined)]);

@@ -53,14 +53,31 @@ export interface HostedBrowser {
   readonly cdpUrl: string;
   /** The console's page on which signed-in members watch these tabs. */
   readonly liveViewUrl: string;
-  /** Connects Playwright, and returns the logged-in context. Call it again after a lost connection. */
+  /**
+   * Connects Playwright, and returns the logged-in context, whose downloads can be saved as usual. Call it again after
+   * a lost connection.
+   */
   attach<Context>(chromium: Chromium<Context>): Promise<Context>;
   /** Renews `cdpUrl` through a node that works. If the browser has ended, it starts another, with a new `id`. */
   reconnect(): Promise<void>;
+  /** Sends a file of at most 256 MiB to the browser, and returns its path there, for a CDP client to attach. */
+  upload(path: string): Promise<string>;
+  /** The complete downloads of your tabs, the oldest first. They are deleted with the browser. */
+  downloads(): Promise<HostedDownload[]>;
+  /** Writes a download to the file `target`. It replaces an existing file, but only with a complete one. */
+  download(id: string, target: string): Promise<void>;
   /** Saves the login now. A skipped site that has credentials causes a warning. */
   capture(options?: CaptureOptions): Promise<Captured>;
   /** Saves the login, and closes your tabs. The browser ends with its last agent. Unsaved changes cause a warning. */
   close(): Promise<void>;
+}
+
+/** A file that a page has downloaded, and that is still on the worker. */
+export interface HostedDownload {
+  id: string;
+  /** The file name that the site suggests. */
+  name: string;
+  bytes: number;
 }
 
 /** What `capture` has saved. */

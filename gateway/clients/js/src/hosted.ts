@@ -1,9 +1,11 @@
 // `connect`, and the checks that the cluster runs.
 
 import { randomUUID } from 'node:crypto';
-import type { Browser, BrowserType } from 'playwright-core';
+import type { Browser, BrowserContext, BrowserType } from 'playwright-core';
 import { KINDS, checkOptionsOf } from './arguments.js';
 import { PSPError, hasCode, invalid, members, unexpected } from './errors.js';
+import { fetchDownload, sendUpload } from './hosted-files.js';
+import { carryDownloads } from './hosted-playwright.js';
 import type {
   CaptureOptions,
   Captured,
@@ -12,6 +14,7 @@ import type {
   Chromium,
   ConnectOptions,
   HostedBrowser,
+  HostedDownload,
   ProxyOptions,
   StoredProxy,
 } from './hosted-types.js';
@@ -75,8 +78,22 @@ export class TabGroup implements HostedBrowser {
     }
     if (!this.#attached?.isConnected()) {
       this.#attached = await this.#dial(type).catch(() => this.reconnect().then(() => this.#dial(type)));
+      carryDownloads(this.#attached.contexts()[0] as BrowserContext, this);
     }
     return this.#attached.contexts()[0] as Context;
+  }
+
+  upload(path: string): Promise<string> {
+    return sendUpload(this.#transport, this.id, path);
+  }
+
+  async downloads(): Promise<HostedDownload[]> {
+    type Body = { downloads: HostedDownload[] };
+    return (await ask<Body>(this.#transport, this.#request('GET', '/downloads'), 'downloads')).downloads;
+  }
+
+  download(id: string, target: string): Promise<void> {
+    return fetchDownload(this.#transport, this.id, id, target);
   }
 
   async capture(options: CaptureOptions = {}): Promise<Captured> {

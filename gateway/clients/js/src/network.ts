@@ -27,9 +27,9 @@ let shared: { proxy: string; fetch: ReturnType<typeof fetchThrough> } | undefine
 /** Sends a request. It follows no redirect: the API key goes to named nodes only. */
 export async function reach(url: URL, init: RequestInit): Promise<Response> {
   const proxy = proxyFor(url);
-  if (!proxy) return fetch(url, { ...init, redirect: 'manual' });
+  if (!proxy) return fetch(url, { redirect: 'manual', ...init });
   if (shared?.proxy !== proxy.href) shared = { proxy: proxy.href, fetch: fetchThrough(proxy) };
-  return (await shared.fetch)(url, { ...init, redirect: 'manual' });
+  return (await shared.fetch)(url, { redirect: 'manual', ...init });
 }
 
 /** Asks a node's `/readyz`, without a key. */

@@ -23,6 +23,8 @@ export const MAX_ANSWER_BYTES = 256 * 1024 * 1024;
 /** The longest time that Node's timers take. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 const WITHOUT_LOCK = ['/undelete', '/keys', '/connect', '/check'];
+/** With any other handling of redirects, `fetch` keeps a copy of the whole stream. */
+const STREAMING = { duplex: 'half', redirect: 'error', window: null } as const;
 
 /** A request for the session with a name, or for another route. */
 export interface Request {
@@ -59,6 +61,8 @@ export interface Request {
   query?: Record<string, string>;
   headers?: Record<string, string>;
   body?: string | Uint8Array;
+  /** Only for `open`: a body that is read while it is sent. */
+  stream?: AsyncIterable<Uint8Array>;
 }
 
 /** A successful answer. */
@@ -212,7 +216,8 @@ export class Transport implements Cluster {
     const [{ method, body }, start] = [request, performance.now()];
     const log = (result: string) =>
       debug?.(`${method} ${url.origin}${url.pathname} -> ${result} in ${Math.round(performance.now() - start)} ms`);
-    const response = await reach(url, { method, headers, body, signal }).catch((failure: unknown) => {
+    const streamed = request.stream && { ...STREAMING, body: request.stream };
+    const response = await reach(url, { method, headers, body, signal, ...streamed }).catch((failure: unknown) => {
       log('no response');
       throw failure;
     });

@@ -1,6 +1,7 @@
 """`connect` and the cluster's checks against scripted servers. tests/guides.test.mjs runs them with a real worker."""
 
 import asyncio
+from pathlib import Path
 
 import pytest
 from conftest import KEY, MakeClient, MakeNode, Reply
@@ -53,6 +54,38 @@ def test_closing_warns_of_unsaved_changes(node: MakeNode) -> None:
     psp = PSP(only.url, api_key=KEY, discovery=False)
     with pytest.warns(PSPWarning, match='Session "shop": Run `psp-edge login shop`'), psp.connect("shop"):
         pass
+
+
+CLOSED = Reply(200, {"status": "closed"})
+
+
+def test_an_upload_goes_whole_to_the_next_node(node: MakeNode, tmp_path: Path) -> None:
+    (tmp_path / "a b.txt").write_text("figures")
+    broken, other = node(connected(), "reset"), node(Reply(201, {"path": "/there"}), CLOSED)
+    with PSP([broken.url, other.url], api_key=KEY, discovery=False).connect("shop") as hosted:
+        assert hosted.upload(tmp_path / "a b.txt") == "/there"
+        with pytest.raises(PSPError, match=r"Cannot upload .*missing.*No such file"):
+            hosted.upload(tmp_path / "missing")
+    sent = other.requests[0]
+    assert (sent.target, sent.body) == ("POST /api/v2/browsers/b1/uploads?name=a+b.txt", b"figures")
+
+
+@pytest.mark.parametrize(
+    "reply",
+    [refused(404, "route_not_found"), Reply(400, {"code": "invalid_request", "error": "It has no such route."})],
+)
+def test_an_older_cluster_or_worker_is_named_as_the_cause(node: MakeNode, reply: Reply) -> None:
+    psp = PSP(node(connected(), reply, CLOSED).url, api_key=KEY, discovery=False)
+    with psp.connect("shop") as hosted, pytest.raises(PSPError, match="too old for uploads"):
+        hosted.upload(__file__)
+
+
+def test_a_cut_download_changes_no_file(node: MakeNode, tmp_path: Path) -> None:
+    (tmp_path / "report").write_text("earlier")
+    psp = PSP(node(connected(), "cut", CLOSED).url, api_key=KEY, discovery=False)
+    with psp.connect("shop") as hosted, pytest.raises(PSPError, match="No answer from"):
+        hosted.download("d1", tmp_path / "report")
+    assert [it.read_text() for it in tmp_path.iterdir()] == ["earlier"]
 
 
 @pytest.mark.parametrize(("status", "code"), [(503, "no_worker"), (502, "browser_failed"), (429, "browser_limit")])

@@ -1,20 +1,16 @@
 // `psp-edge browser`: a logged-in browser for CDP clients, by itself or for as long as a command runs.
 
-import { once } from 'node:events';
-import { constants } from 'node:os';
-import { spawn } from 'cross-spawn';
 import type { CDPSession, LaunchOptions } from 'playwright-core';
-import { hasCode, invalid, members } from '../errors.js';
+import { hasCode } from '../errors.js';
 import { bounded, ignore } from '../tabs.js';
-import { CdpAddress, START_WAIT_MS } from './cdp-address.js';
+import { startCommand } from './agent-command.js';
+import { CdpAddress } from './cdp-address.js';
 import { type Started, launchOptions, startDebuggable } from './chromium.js';
 import { type KeepOptions, KeptLogin } from './kept-login.js';
 import { aborted, interruption } from './signals.js';
 import { TabGroups, tabsOf } from './tab-groups.js';
 import { say } from './terminal.js';
 
-/** How long a command has between SIGTERM and SIGKILL. */
-const COMMAND_GRACE_MS = 5_000;
 /** How long a client that closes the browser waits for the save. */
 const CLOSE_WAIT_MS = 10_000;
 
@@ -30,44 +26,6 @@ interface Serving {
   tabs: BrowserOptions['tabs'];
   signal: AbortSignal;
   onReady: () => void;
-}
-
-/** The variables as the user has set them. The Python package changes some to start this program. */
-function originalEnvironment(): NodeJS.ProcessEnv {
-  const { PSP_EDGE_ORIGINAL_ENV = '{}', ...env } = process.env;
-  for (const [name, value] of Object.entries(members(PSP_EDGE_ORIGINAL_ENV))) {
-    env[name] = typeof value === 'string' ? value : undefined;
-  }
-  return env;
-}
-
-/** Starts a command on this process's input and output. `ended` has its exit code, as a shell reports it. */
-async function startCommand(command: string[], url: string) {
-  const [program = '', ...rest] = command.map((word) => word.replaceAll('{cdp}', url));
-  const env = {
-    // The command starts before the browser, and @playwright/mcp would give up sooner than the address does.
-    PLAYWRIGHT_MCP_CDP_TIMEOUT: String(2 * START_WAIT_MS),
-    ...originalEnvironment(),
-    PSP_CDP_URL: url,
-    // An agent with a key could read every other login.
-    PSP_ENDPOINT: process.env.PSP_ENDPOINT?.replace(/\/k\/[^/,]*/g, ''),
-    PSP_API_KEY: undefined,
-    PSP_OPERATOR_KEY: undefined,
-  };
-  const child = spawn(program, rest, { stdio: 'inherit', env });
-  await once(child, 'spawn').catch(({ code }: NodeJS.ErrnoException) => {
-    throw invalid(`Cannot run "${program}" (${code}). After the name, give -- and an installed command.`);
-  });
-  const ended = new Promise<number>((resolve) => {
-    child.once('exit', (code, signal) => resolve(code ?? 128 + constants.signals[signal ?? 'SIGKILL']));
-    child.on('error', () => resolve(1));
-  });
-  const stop = () => {
-    child.kill();
-    setTimeout(() => child.kill('SIGKILL'), COMMAND_GRACE_MS).unref();
-    return ended;
-  };
-  return { ended, stop };
 }
 
 /** Without a window, Chromium has dropped its session cookies. That must not be saved as a logout. */

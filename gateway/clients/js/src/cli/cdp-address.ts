@@ -2,19 +2,17 @@
 // no browser before that is logged in, cannot end it, cannot close its last tab, and sees only its own tabs.
 
 import { once } from 'node:events';
-import { type IncomingMessage, type ServerResponse, createServer, request as forward } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import { type IncomingMessage, type ServerResponse, request as forward } from 'node:http';
 import { type Duplex, pipeline } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { BrowserContext, CDPSession } from 'playwright-core';
-import { WebSocket, WebSocketServer } from 'ws';
-import { PSPError } from '../errors.js';
+import { WebSocket } from 'ws';
 import { ignore } from '../tabs.js';
 import { type Relayed, SOCKET_OPTIONS, relayCdp } from './cdp-relay.js';
+import { LoopbackServer, refuseDiscovery, refuseSocket } from './loopback.js';
 import { TabFilter } from './tab-filter.js';
 import { type TabGroups, tabsOf } from './tab-groups.js';
 
-const MAX_CONNECTIONS = 128;
 /** How long a client waits for a browser that starts. */
 export const START_WAIT_MS = 60_000;
 const POLL_MS = 50;
@@ -28,52 +26,35 @@ export interface Upstream extends Pick<Relayed, 'settle' | 'onClose'> {
   groups?: TabGroups;
 }
 
-interface Refusal {
-  status: number;
-  text: string;
-}
-
 /** A server on loopback. */
 export class CdpAddress {
   /** Set while the browser is logged in. */
   upstream?: Upstream;
   /** Why no browser starts. */
   problem?: string;
-  readonly #server = createServer();
-  readonly #sockets = new WebSocketServer({ noServer: true, ...SOCKET_OPTIONS });
+  readonly #server = new LoopbackServer({
+    respond: (request, response) => this.#answer(request, response),
+    upgrade: (request, socket, head) => this.#upgrade(request, socket, head),
+    allowsOrigin: (origin) => this.#isOwnExtension(origin),
+  });
   /** The tabs that clients have asked to close, and that the browser still lists. */
   #closing = new Set<string>();
 
   /** Returns the address. Port 0 is any free one. */
-  async listen(port: number): Promise<string> {
-    this.#server.maxConnections = MAX_CONNECTIONS;
-    this.#server.on('request', (request, response) => {
-      this.#answer(request, response).catch(() => response.destroy());
-    });
-    this.#server.on('upgrade', (request, socket, head) => {
-      this.#upgrade(request, socket.on('error', ignore), head).catch(() => socket.destroy());
-    });
-    await once(this.#server.listen(port, '127.0.0.1'), 'listening').catch(({ code }: NodeJS.ErrnoException) => {
-      const message = `Cannot listen on port ${port} (${code}): end the program that has it, or choose another --port.`;
-      throw new PSPError(message, { code: 'port_taken' });
-    });
-    return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
+  listen(port: number): Promise<string> {
+    return this.#server.listen(port);
   }
 
   /** Ends all connections. */
   close(): void {
-    for (const client of this.#sockets.clients) client.terminate();
-    this.#server.close().closeAllConnections();
+    this.#server.close();
   }
 
-  async #admit({ headers: { host = '', origin } }: IncomingMessage): Promise<Upstream | Refusal> {
-    // A web page sends its origin, or after DNS rebinding its own host.
-    if (!/^(127\.0\.0\.1|localhost)(:\d+)?$/.test(host) || (origin && !(await this.#isOwnExtension(origin)))) {
-      return { status: 403, text: 'This address is for programs on this machine: use 127.0.0.1, and send no Origin.' };
-    }
+  /** The browser, or why there is none. */
+  async #admit(): Promise<Upstream | string> {
     const end = performance.now() + START_WAIT_MS;
-    while (!this.upstream && !this.problem && this.#server.listening && performance.now() < end) await sleep(POLL_MS);
-    return this.upstream ?? { status: 503, text: this.problem ?? 'The browser has not started.' };
+    while (!this.upstream && !this.problem && this.#server.isOpen && performance.now() < end) await sleep(POLL_MS);
+    return this.upstream ?? this.problem ?? 'The browser has not started.';
   }
 
   /** Stagehand connects from an extension that it has loaded into this browser. */
@@ -86,14 +67,13 @@ export class CdpAddress {
   }
 
   async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const { method, url: path = '/', headers: { host } } = request;
-    const upstream = await this.#admit(request);
-    if ('status' in upstream) {
-      // Playwright shows the text of a refused WebSocket, but not that of a refused discovery.
-      const isDiscovery = upstream.status === 503 && path.startsWith('/json/version');
-      const body = isDiscovery ? JSON.stringify({ webSocketDebuggerUrl: `ws://${host}/` }) : upstream.text;
-      return void response.writeHead(isDiscovery ? 200 : upstream.status).end(body);
-    }
+    const {
+      method,
+      url: path = '/',
+      headers: { host },
+    } = request;
+    const upstream = await this.#admit();
+    if (typeof upstream === 'string') return refuseDiscovery(request, response, upstream);
     if (path.startsWith('/json/close/')) await this.#keepTab(upstream, path.split('/')[3]);
     // The browser builds the addresses in its answers from `Host`.
     const sent = forward({ host: '127.0.0.1', port: upstream.address.port, method, path, headers: { host } }).end();
@@ -102,11 +82,8 @@ export class CdpAddress {
   }
 
   async #upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
-    const upstream = await this.#admit(request);
-    if ('status' in upstream) {
-      const { status, text } = upstream;
-      return void socket.end(`HTTP/1.1 ${status} Refused\r\nContent-Length: ${Buffer.byteLength(text)}\r\n\r\n${text}`);
-    }
+    const upstream = await this.#admit();
+    if (typeof upstream === 'string') return refuseSocket(socket, upstream);
     // Any other path is the browser, so an address stays valid across restarts.
     const path = request.url?.startsWith('/devtools/page/') ? request.url : '';
     const browser = new WebSocket(new URL(path, upstream.address), SOCKET_OPTIONS).on('error', ignore);
@@ -118,7 +95,7 @@ export class CdpAddress {
     // An extension works for another client, and the address of a page names its tab.
     const groups = path || request.headers.origin ? undefined : upstream.groups;
     const group = await groups?.join(closed);
-    this.#sockets.handleUpgrade(request, socket, head, (client) => {
+    this.#server.sockets.handleUpgrade(request, socket, head, (client) => {
       socket.off('close', abandon);
       relayCdp(client, browser, {
         filter: groups && group && new TabFilter(browser, client, groups, group),

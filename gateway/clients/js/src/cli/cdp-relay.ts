@@ -4,17 +4,25 @@ import type { WebSocket } from 'ws';
 import { members } from '../errors.js';
 import { Queue } from '../sharing/queue.js';
 import { bounded, ignore } from '../tabs.js';
+import { READING_COMMANDS } from './cdp-files.js';
 import type { TabFilter } from './tab-filter.js';
 import type { Message } from './tab-groups.js';
 
 /** The size of a message is that of Playwright's own limit. */
 export const SOCKET_OPTIONS = { maxPayload: 256 * 2 ** 20, perMessageDeflate: false };
-/** The commands that close something are shorter. */
+/** Of the commands that matter here, only `LONG_COMMANDS` can be longer. */
 const MAX_INSPECTED_BYTES = 1_024;
+const LONG_COMMANDS = ['Target.createTarget', 'setDownloadBehavior', ...READING_COMMANDS];
+const SERVER_ERROR = -32_000;
+const GOING_AWAY = 1001;
 /** How long a tab stays open for a refresh that is under way. */
 const SETTLE_WAIT_MS = 5_000;
 /** If more tabs wait to close, the client's other commands wait too. */
 const MAX_CLOSING = 64;
+
+type Data = Buffer | string;
+/** Returns the message that is passed on, or nothing to drop it. */
+type Change = (message: Buffer) => Promise<Data | undefined> | Data | undefined;
 
 /** What happens to a client's commands. */
 export interface Relayed {
@@ -23,57 +31,88 @@ export interface Relayed {
   /** Waits for the requests that may rotate a credential. */
   settle: () => Promise<void>;
   beforeTabCloses?: (targetId?: string) => Promise<void>;
-  /** Carries out a command in the place of the browser, or returns nothing to pass it on. */
+  /** Carries out or rejects a command in the place of the browser, or returns nothing to pass it on. */
   replace?: (command: Message) => Promise<unknown> | undefined;
   /** Runs in the place of `Browser.close`. */
   onClose: () => Promise<unknown>;
 }
 
-const send = (to: WebSocket, message: Buffer) => new Promise((sent) => to.send(message, { binary: false }, sent));
+const send = (to: WebSocket, message: Data) => new Promise((sent) => to.send(message, { binary: false }, sent));
 
-/** Passes messages on in order. It reads no more while some wait. A disconnection also waits for `delayed`. */
-function relay(from: WebSocket, to: WebSocket, passes?: (message: Buffer) => Promise<boolean>, delayed?: Queue): void {
+/** The response to a command that the relay's owner has carried out. */
+export function responseTo({ id, sessionId }: Message, outcome: unknown): string {
+  if (!(outcome instanceof Error)) return JSON.stringify({ id, result: outcome ?? {}, sessionId });
+  return JSON.stringify({ id, error: { code: SERVER_ERROR, message: outcome.message }, sessionId });
+}
+
+/**
+ * Passes messages on in order, each as `change` returns it. It reads no more while some wait. A disconnection is
+ * passed on with its reason, and also waits for `delayed`.
+ */
+export function relay(from: WebSocket, to: WebSocket, change?: Change, delayed?: Queue): void {
   const queue = new Queue();
   let waiting = 0;
+  const pass = async (message: Buffer) => {
+    const changed = change ? await change(message) : message;
+    if (changed) await send(to, changed);
+    if (--waiting === 0) from.resume();
+  };
+  const close = async (reason: Buffer) => {
+    await delayed?.run(ignore);
+    if (reason.length > 0) to.close(GOING_AWAY, reason);
+    else to.close();
+  };
   from.on('message', (message: Buffer) => {
     if (++waiting > 1) from.pause();
-    void queue.run(async () => {
-      if (!passes || (await passes(message))) await send(to, message);
-      if (--waiting === 0) from.resume();
-    }).catch(() => from.terminate());
+    queue.run(() => pass(message)).catch(() => from.terminate());
   });
-  from.on('error', ignore).on('close', () => void queue.run(() => delayed?.run(ignore)).then(() => to.close()));
+  from.on('error', ignore).on('close', (_, reason) => void queue.run(() => close(reason)));
+}
+
+function isInspected(message: Buffer): boolean {
+  return message.length <= MAX_INSPECTED_BYTES || LONG_COMMANDS.some((method) => message.includes(method));
 }
 
 /** Relays until one side closes. */
 export function relayCdp(client: WebSocket, browser: WebSocket, relayed: Relayed): void {
   const { filter, settle, beforeTabCloses, replace, onClose } = relayed;
-  if (!filter) relay(browser, client);
   const closes = new Queue();
   let closing = 0;
-  relay(client, browser, async (message) => {
-    if (message.length > MAX_INSPECTED_BYTES && !message.includes('"Target.createTarget"')) return true;
+
+  async function closeTab(message: Buffer, targetId?: string): Promise<void> {
+    await bounded(settle(), SETTLE_WAIT_MS).catch(ignore);
+    await beforeTabCloses?.(targetId);
+    await send(browser, message);
+    closing--;
+  }
+
+  async function closeBrowser(command: Message): Promise<void> {
+    // The save may open a tab, which would wait for this client.
+    await closes.run(() => browser.removeAllListeners('close').terminate());
+    await onClose();
+    client.send(responseTo(command, {}));
+    client.close();
+  }
+
+  async function inspect(message: Buffer): Promise<Buffer | undefined> {
+    if (!isInspected(message)) return message;
     const command = members(String(message)) as Message;
-    const { id, sessionId, method, params } = command;
+    const { method, params } = command;
     filter?.note(command);
     if (method === 'Target.closeTarget' || method === 'Page.close') {
-      const closed = closes.run(async () => {
-        await bounded(settle(), SETTLE_WAIT_MS).catch(ignore);
-        await beforeTabCloses?.(params?.targetId);
-        await send(browser, message);
-        closing--;
-      }).catch(() => client.terminate());
+      const closed = closes.run(() => closeTab(message, params?.targetId)).catch(() => client.terminate());
       if (++closing > MAX_CLOSING) await closed;
-      return false;
+    } else if (method === 'Browser.close') {
+      await closeBrowser(command);
+    } else {
+      const replacement = replace?.(command);
+      if (!replacement) return message;
+      // As a message of the browser, it also reaches the listeners that wait for a command's end.
+      browser.emit('message', Buffer.from(responseTo(command, await replacement.catch((error: Error) => error))));
     }
-    const isLast = method === 'Browser.close';
-    // The save may open a tab, which would wait for this client.
-    if (isLast) await closes.run(() => browser.removeAllListeners('close').terminate());
-    const replacement = isLast ? onClose() : replace?.(command);
-    if (!replacement) return true;
-    await replacement;
-    client.send(JSON.stringify({ id, sessionId, result: {} }));
-    if (isLast) client.close();
-    return false;
-  }, closes);
+    return undefined;
+  }
+
+  if (!filter) relay(browser, client);
+  relay(client, browser, inspect, closes);
 }

@@ -24,6 +24,8 @@ export class TabFilter {
   /** The sessions that list all targets. Those of a tab list only its own parts. */
   readonly #browserSessions = new Set<string | undefined>([undefined]);
   readonly #hiddenSessions = new Set<string | undefined>();
+  /** The target of each of the client's sessions with a page. */
+  readonly #pageSessions = new Map<string | undefined, string>();
   /** The client's unanswered `Target.createTarget` commands. Events about a new tab precede its id. */
   readonly #creations = new Map<string, () => void>();
   #created: Promise<unknown> = Promise.resolve();
@@ -61,6 +63,12 @@ export class TabFilter {
     }
   }
 
+  /** The client's sessions with a frame's tab. For an inner frame, whose tab is unknown, those with all its tabs. */
+  sessionsOf(frameId: string): (string | undefined)[] {
+    const isTab = this.group.has(frameId);
+    return [...this.#pageSessions].filter(([, target]) => !isTab || target === frameId).map(([session]) => session);
+  }
+
   #noteCreation({ id, sessionId, result }: Message): void {
     const key = `${sessionId} ${id}`;
     this.#creations.get(key)?.();
@@ -81,6 +89,9 @@ export class TabFilter {
       const seen = await Promise.all(result.targetInfos.map((target) => this.#sees(target)));
       result.targetInfos = result.targetInfos.filter((_, index) => seen[index]);
     }
+    const isAttached = method === 'Target.attachedToTarget';
+    if (isAttached && targetInfo?.type === 'page') this.#pageSessions.set(child, targetInfo.targetId);
+    if (method === 'Target.detachedFromTarget') this.#pageSessions.delete(child);
     if (!method || !this.#browserSessions.has(sessionId)) return message;
     if (method === 'Target.detachedFromTarget') {
       if (child) this.#browserSessions.delete(child);
@@ -88,8 +99,9 @@ export class TabFilter {
     }
     const isVisible = targetInfo ? await this.#sees(targetInfo) : this.#visible.get(targetId) !== false;
     if (method === 'Target.targetDestroyed') this.#visible.delete(targetId);
-    if (method === 'Target.attachedToTarget' && targetInfo?.type === 'browser') this.#browserSessions.add(child);
-    if (method === 'Target.attachedToTarget' && !isVisible) {
+    if (isAttached && targetInfo?.type === 'browser') this.#browserSessions.add(child);
+    if (isAttached && !isVisible) {
+      this.#pageSessions.delete(child);
       this.#hiddenSessions.add(child);
       this.#send({ sessionId: child, method: 'Runtime.runIfWaitingForDebugger' });
       this.#send({ sessionId, method: 'Target.detachFromTarget', params: { sessionId: child } });

@@ -16,16 +16,38 @@ export interface TargetInfo {
   targetId: string;
   type: string;
   url?: string;
+  title?: string;
   openerId?: string;
+  browserContextId?: string;
 }
 
-/** The fields of a CDP message that concern targets. */
+/** The parameters of CDP messages that concern targets and files. */
+export interface Params {
+  targetId?: string;
+  sessionId?: string;
+  targetInfo?: TargetInfo;
+  browserContextId?: string;
+  message?: string;
+  files?: string[];
+  data?: { files?: string[] };
+  behavior?: string;
+  downloadPath?: string;
+  guid?: string;
+  frameId?: string;
+  suggestedFilename?: string;
+  state?: string;
+  filePath?: string;
+  entry?: { url?: string; level: string; text: string };
+}
+
+/** A CDP message, with the fields that this package reads. */
 export interface Message {
   id?: number;
   sessionId?: string;
   method?: string;
-  params?: { targetId?: string; sessionId?: string; targetInfo?: TargetInfo; browserContextId?: string };
+  params?: Params;
   result?: { targetId?: string; sessionId?: string; targetInfos?: TargetInfo[] };
+  error?: { message: string };
 }
 
 /** The ids of one client's targets. */

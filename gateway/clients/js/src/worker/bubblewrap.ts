@@ -25,6 +25,8 @@ const POLICIES = {
   DefaultSearchProviderEnabled: false,
   PasswordManagerEnabled: false,
 };
+/** No tab opens a file of the sandbox, such as the profile's cookies. */
+const BLOCKED_URLS = ['file://*'];
 const NODE_FLAGS = ['--max-semi-space-size=2'];
 
 const isBelow = (path: string, folders: string[]) => folders.some((folder) => path.startsWith(`${folder}/`));
@@ -57,7 +59,7 @@ function reveal(bubblewrap: string, paths: string[]): string[] {
 export function spawnSandbox(installation: Installation, folder: string): ChildProcessWithoutNullStreams {
   const { bubblewrap, program, playwright, browser, paths, authorities, memoryBytes } = installation;
   const policies = join(folder, 'policies.json');
-  writeFileSync(policies, JSON.stringify({ ...POLICIES, CACertificates: authorities }));
+  writeFileSync(policies, JSON.stringify({ ...POLICIES, URLBlocklist: BLOCKED_URLS, CACertificates: authorities }));
   const covered = [...SYSTEM, ...paths.values()];
   const mounts = [...new Set(paths.values())].filter((path) => !isBelow(path, covered));
   const links = [...paths].filter(([path, real]) => path !== real && !isBelow(path, covered));

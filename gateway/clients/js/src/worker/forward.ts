@@ -8,13 +8,15 @@ import { type Call, HttpError, headersLike, readJson, splice } from './http.js';
 
 const REQUEST_HEADERS = /^(content-length|psp-(viewer|options)|sec-websocket-(key|version))$/;
 const UPGRADE = { Connection: 'Upgrade', Upgrade: 'websocket' };
+/** Otherwise a sandbox that refuses an upload would close the connection before its response is read. */
+const KEEP_ALIVE = { Connection: 'keep-alive' };
 const ERROR_STATUSES = [400, 404, 409, 410, 429];
 const MAX_ERROR_CHARACTERS = 1_000;
 
 /** Sends the request on a new connection. Returns a successful response, and throws any other. */
 export async function ask(connection: Socket, path: string, call: Call): Promise<IncomingMessage> {
   const { request, response, socket } = call;
-  const headers = { ...headersLike(request, REQUEST_HEADERS), ...(socket && UPGRADE) };
+  const headers = { ...headersLike(request, REQUEST_HEADERS), ...(socket ? UPGRADE : KEEP_ALIVE) };
   const sent = httpRequest({ method: request.method, path, headers, createConnection: () => connection });
   // The gateway bounds the wait.
   response.once('close', () => connection.destroy());

@@ -6,7 +6,7 @@ from ._checks import Checked, CheckSchedule
 from ._client import PSP
 from ._errors import NotLoggedInError, PSPError, PSPWarning, SessionNotFoundError, VersionMismatchError
 from ._history_types import Activity, By, ChangedEntry, Changes, RolledBack, SiteChanges, StoredVersion
-from ._hosted import AsyncHostedBrowser, Captured, HostedBrowser
+from ._hosted import AsyncHostedBrowser, Captured, HostedBrowser, HostedDownload
 from ._jar import AsyncCookieJar, CookieJar, JarSaved
 from ._types import Format, Health, HeldLock, Loaded, LockOptions, Reported, Saved, SaveFormat
 
@@ -28,6 +28,7 @@ __all__ = [
     "Health",
     "HeldLock",
     "HostedBrowser",
+    "HostedDownload",
     "JarSaved",
     "Loaded",
     "LockOptions",

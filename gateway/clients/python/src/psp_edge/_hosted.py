@@ -11,6 +11,8 @@ from urllib.parse import urlsplit
 from ._attach import drive
 from ._base import check_name
 from ._errors import PSPError
+from ._hosted_files import FilePath, Transfer
+from ._hosted_playwright import carry_downloads
 from ._hosted_requests import ask, with_json, with_name
 from ._login_proxy import Proxy, check_knows_proxies, proxy_body
 from ._retries import Request
@@ -34,6 +36,16 @@ class Captured:
 
     cookie_count: int
     origin_count: int
+
+
+@dataclass(frozen=True)
+class HostedDownload:
+    """A file that a page has downloaded, and that is still on the worker."""
+
+    id: str
+    name: str
+    """The file name that the site suggests."""
+    bytes: int
 
 
 @dataclass(frozen=True)
@@ -109,7 +121,18 @@ class TabGroup:
             except PSPError:
                 await self.reconnect()
                 await self._dial(chromium)
+            carry_downloads(self._attached.contexts[0], self.download)
         return self._attached.contexts[0]
+
+    async def upload(self, path: FilePath) -> str:
+        return await Transfer(self._sharing, self.id).upload(path)
+
+    async def downloads(self) -> list[HostedDownload]:
+        body = await ask(self._sharing, self._request("GET", "/downloads"), "downloads")
+        return [HostedDownload(it["id"], it["name"], it["bytes"]) for it in body["downloads"]]
+
+    async def download(self, download_id: str, target: FilePath) -> None:
+        await Transfer(self._sharing, self.id).download(download_id, target)
 
     async def capture(self, *, all_sites: bool) -> Captured:
         request = with_json(self._request("POST", "/capture"), {"allSites": True} if all_sites else {})
@@ -174,13 +197,28 @@ class HostedBrowser(_Addresses):
     """What the block of `PSP.connect` gets: your tabs in the login's browser. Other agents have their own."""
 
     def attach(self, chromium: Chromium[Browser[Context]]) -> Context:
-        """Connects Playwright, and returns the logged-in context. Call it again after a lost connection."""
+        """Connects Playwright, and returns the logged-in context, whose downloads can be saved as usual.
+
+        Call it again after a lost connection.
+        """
         context: Context = drive(self._group.attach(chromium, is_sync=True))
         return context
 
     def reconnect(self) -> None:
         """Renews `cdp_url` through a node that works. If the browser has ended, it starts another, with a new `id`."""
         drive(self._group.reconnect())
+
+    def upload(self, path: FilePath) -> str:
+        """Sends a file of at most 256 MiB to the browser, and returns its path there, for a CDP client to attach."""
+        return drive(self._group.upload(path))
+
+    def downloads(self) -> list[HostedDownload]:
+        """The complete downloads of your tabs, the oldest first. They are deleted with the browser."""
+        return drive(self._group.downloads())
+
+    def download(self, id: str, target: FilePath) -> None:
+        """Writes a download to the file `target`. It replaces an existing file, but only with a complete one."""
+        drive(self._group.download(id, target))
 
     def capture(self, *, all_sites: bool = False) -> Captured:
         """Saves the login now. A skipped site that has credentials causes a warning.
@@ -195,13 +233,28 @@ class AsyncHostedBrowser(_Addresses):
     """What the block of `AsyncPSP.connect` gets: your tabs in the login's browser. Other agents have their own."""
 
     async def attach(self, chromium: Chromium[Awaitable[AsyncBrowser[Context]]]) -> Context:
-        """Connects Playwright, and returns the logged-in context. Call it again after a lost connection."""
+        """Connects Playwright, and returns the logged-in context, whose downloads can be saved as usual.
+
+        Call it again after a lost connection.
+        """
         context: Context = await self._group.attach(chromium, is_sync=False)
         return context
 
     async def reconnect(self) -> None:
         """Renews `cdp_url` through a node that works. If the browser has ended, it starts another, with a new `id`."""
         await self._group.reconnect()
+
+    async def upload(self, path: FilePath) -> str:
+        """Sends a file of at most 256 MiB to the browser, and returns its path there, for a CDP client to attach."""
+        return await self._group.upload(path)
+
+    async def downloads(self) -> list[HostedDownload]:
+        """The complete downloads of your tabs, the oldest first. They are deleted with the browser."""
+        return await self._group.downloads()
+
+    async def download(self, id: str, target: FilePath) -> None:
+        """Writes a download to the file `target`. It replaces an existing file, but only with a complete one."""
+        await self._group.download(id, target)
 
     async def capture(self, *, all_sites: bool = False) -> Captured:
         """Saves the login now. A skipped site that has credentials causes a warning.

@@ -8,6 +8,7 @@ import { rm, stat } from 'node:fs/promises';
 import type { ServerResponse } from 'node:http';
 import { pipeline } from 'node:stream/promises';
 import type { CDPSession } from 'playwright-core';
+import type { Message } from '../../cli/tab-groups.js';
 import { ignore } from '../../tabs.js';
 import { HttpError } from '../http.js';
 
@@ -18,11 +19,13 @@ const MAX_DOWNLOADS = 256;
 
 /** A group of tabs, as the owner of downloads. */
 export interface Owner {
-  tell(event: { method: string; params: object }): void;
+  tell(event: Message, download: Download): void;
 }
 
-interface Download {
+/** A file that a page downloads. */
+export interface Download {
   name: string;
+  frameId: string;
   bytes: number;
   isComplete: boolean;
   owners: Owner[];
@@ -34,15 +37,16 @@ export class Downloads {
 
   constructor(private readonly session: CDPSession, ownersOf: (frameId: string) => Owner[]) {
     session.on('Browser.downloadWillBegin', (params) => {
-      const owners = ownersOf(params.frameId);
-      this.#all.set(params.guid, { name: params.suggestedFilename, bytes: 0, isComplete: false, owners });
-      for (const owner of owners) owner.tell({ method: 'Browser.downloadWillBegin', params });
+      const { guid, frameId, suggestedFilename: name } = params;
+      const download = { name, frameId, bytes: 0, isComplete: false, owners: ownersOf(frameId) };
+      this.#all.set(guid, download);
+      for (const owner of download.owners) owner.tell({ method: 'Browser.downloadWillBegin', params }, download);
     });
     session.on('Browser.downloadProgress', (params) => {
       const download = this.#all.get(params.guid);
       if (!download) return;
       [download.bytes, download.isComplete] = [params.receivedBytes, params.state === 'completed'];
-      for (const owner of download.owners) owner.tell({ method: 'Browser.downloadProgress', params });
+      for (const owner of download.owners) owner.tell({ method: 'Browser.downloadProgress', params }, download);
       if (params.state === 'canceled') this.#all.delete(params.guid);
       else if (Math.max(params.totalBytes, download.bytes) > MAX_BYTES) this.#drop(params.guid);
       else this.#trim();
@@ -59,6 +63,11 @@ export class Downloads {
   list(owner?: Owner): { id: string; name: string; bytes: number }[] {
     return [...this.#all].filter(([, { isComplete, owners }]) => isComplete && (!owner || owners.includes(owner)))
       .map(([id, { name, bytes }]) => ({ id, name, bytes }));
+  }
+
+  /** Whether this is the path of a complete download. */
+  has(path: string): boolean {
+    return this.list().some(({ id }) => path === `${DOWNLOAD_FOLDER}/${id}`);
   }
 
   /** Responds with one of them. */

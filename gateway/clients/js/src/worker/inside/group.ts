@@ -4,19 +4,24 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Page } from 'playwright-core';
 import { WebSocket } from 'ws';
+import { GET_PROTOCOL } from '../../cli/cdp-files.js';
 import { SOCKET_OPTIONS, relayCdp } from '../../cli/cdp-relay.js';
 import type { Keeper } from '../../cli/kept-login.js';
 import { TabFilter } from '../../cli/tab-filter.js';
 import { type Message, type TabGroup, type TabGroups, openWindow } from '../../cli/tab-groups.js';
+import { members } from '../../errors.js';
 import { Queue } from '../../sharing/queue.js';
 import { bounded, ignore } from '../../tabs.js';
 import { type Call, HttpError } from '../http.js';
 import { serveView } from '../view/index.js';
 import { watchCommands } from './activity.js';
 import { type IdleTimer, accept, closeOf, dismiss } from './clients.js';
-import type { Downloads, Owner } from './downloads.js';
+import { DownloadEvents } from './download-events.js';
+import type { Download, Downloads, Owner } from './downloads.js';
 import type { Launched } from './launcher.js';
 import { notify } from './outside.js';
+import { refusalOf } from './paths.js';
+import { uploads } from './uploads.js';
 
 const TAB_WAIT_MS = 30_000;
 const POLL_MS = 20;
@@ -41,12 +46,16 @@ async function targetOf(page: Page): Promise<string> {
   return targetInfo.targetId;
 }
 
+async function protocolOf({ address }: Launched): Promise<object> {
+  return members(await bounded(fetch(`http://${address.host}/json/protocol`).then((response) => response.text())));
+}
+
 /** The tabs outlive each connection. */
 export class Group implements Owner {
   readonly tabs: TabGroup;
   readonly openedAt = performance.now();
-  /** Each connection, with the CDP session in which it has asked for download events, if it has. */
-  readonly #clients = new Map<WebSocket, { sessionId?: string } | undefined>();
+  /** Each connection. A viewer's gets no download events. */
+  readonly #clients = new Map<WebSocket, DownloadEvents | undefined>();
   readonly #queue = new Queue();
   #opened?: Promise<void>;
   #isClosed = false;
@@ -79,13 +88,16 @@ export class Group implements Owner {
       await this.#ensureTab();
       const client = accept(call, 'cdp');
       watchCommands(client, upstream, this.inactivity);
+      const filter = new TabFilter(upstream, client, tabGroups, this.tabs);
+      // A client of the stable address gets no `browserId`, with which it could fetch a file.
+      const events = new DownloadEvents(client, filter, { canFetch: call.request.url !== '/cdp' });
       relayCdp(client, upstream, {
-        filter: new TabFilter(upstream, client, tabGroups, this.tabs),
+        filter,
         settle,
-        replace: (command) => this.#replace(command, client),
+        replace: (command) => this.#replace(command, events),
         onClose: () => bounded(save(), CLOSE_WAIT_MS).catch(warnOfUnsaved),
       });
-      await this.#track(client);
+      await this.#track(client, events);
     } finally {
       upstream.close();
     }
@@ -97,31 +109,39 @@ export class Group implements Owner {
     await Promise.all([serveView(viewer, this.browser.launched, (id) => this.tabs.has(id)), this.#track(viewer)]);
   }
 
-  /** Sends a download event to the clients that want it. */
-  tell(event: object): void {
+  /** Passes a download event to the clients. */
+  tell(event: Message, download: Download): void {
     this.inactivity.restart();
-    for (const [client, wish] of this.#clients) if (wish) client.send(JSON.stringify({ ...event, ...wish }), ignore);
+    for (const events of this.#clients.values()) events?.tell(event, download);
   }
 
-  /** Disconnects the clients, saves, and closes the tabs. Returns the sites that the save left out. */
+  /** Disconnects the clients, saves, and removes the tabs and uploads. Returns the sites that the save left out. */
   async close(reason = 'The browser was closed.'): Promise<string[]> {
     this.inactivity.restart(Infinity);
     await this.#queue.run(() => (this.#isClosed = true));
     await dismiss(reason, [...this.#clients.keys()]);
     const { keeper, tabGroups } = this.browser;
-    return keeper.save().finally(() => keeper.closeTabs([...this.tabs], () => tabGroups.close(this.tabs)));
+    return keeper
+      .save()
+      .finally(() => keeper.closeTabs([...this.tabs], () => tabGroups.close(this.tabs)))
+      .finally(() => uploads.removeOf(this));
   }
 
-  async #track(client: WebSocket): Promise<void> {
-    this.#clients.set(client, undefined);
+  async #track(client: WebSocket, events?: DownloadEvents): Promise<void> {
+    this.#clients.set(client, events);
     await closeOf(client);
     this.#clients.delete(client);
   }
 
-  #replace({ method, sessionId, params }: Message, client: WebSocket): Promise<unknown> | undefined {
-    if (method === 'Browser.setDownloadBehavior' && this.#clients.has(client)) this.#clients.set(client, { sessionId });
-    else if (method !== 'Page.setDownloadBehavior') return undefined;
-    return this.browser.downloads.enable(params?.browserContextId).catch(ignore);
+  #replace(command: Message, events: DownloadEvents): Promise<unknown> | undefined {
+    const { method, params } = command;
+    const { downloads, launched } = this.browser;
+    const refusal = refusalOf(command, downloads);
+    if (refusal) return Promise.reject(new Error(refusal));
+    if (method === GET_PROTOCOL) return protocolOf(launched);
+    events.note(command);
+    if (method !== 'Browser.setDownloadBehavior' && method !== 'Page.setDownloadBehavior') return undefined;
+    return downloads.enable(params?.browserContextId).catch(ignore);
   }
 
   #ensureTab(): Promise<void> {

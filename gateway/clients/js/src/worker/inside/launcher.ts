@@ -45,7 +45,7 @@ function fits({ identity: { given, actual } }: Launched, wanted: Identity): bool
 
 /** Starts browsers behind the egress proxy. */
 export class Launcher {
-  /** The variables from before the store's password is among them. A page can read its own through `file:`. */
+  /** The variables from before the store's password is among them, which the browser must not have. */
   readonly #env = { ...process.env };
   #launched?: Promise<Launched>;
 
