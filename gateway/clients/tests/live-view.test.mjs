@@ -34,7 +34,7 @@ async function connect(t, serve, { acknowledges = true } = {}) {
   t.after(() => server.close(socket.terminate()));
   const send = (message) => socket.send(JSON.stringify(message));
   const viewer = {
-    send, acknowledges, frames: [],
+    send, acknowledges, frames: [], states: [],
     closed: once(socket, 'close').then(([, reason]) => String(reason)),
     sees: (has) => until(`the view has ${has}`, () => viewer.state && has(viewer.state)),
     async tap(row) {
@@ -48,7 +48,7 @@ async function connect(t, serve, { acknowledges = true } = {}) {
     },
   };
   socket.on('message', (data, isBinary) => {
-    if (!isBinary) return void (viewer.state = JSON.parse(data));
+    if (!isBinary) return void viewer.states.push((viewer.state = JSON.parse(data)));
     viewer.frames.push(data);
     if (viewer.acknowledges) send({ type: 'ack' });
   });
@@ -116,6 +116,39 @@ test('a viewer finds a dialog that is already open', async (t) => {
   await until('there is a frame', () => viewer.frames.length);
 });
 
+test('a tab has its title and path, and never its query or fragment', async (t) => {
+  const started = await start(t);
+  const [behind, page] = [await started.context.newPage(), await started.context.newPage()];
+  await behind.goto(`${site.other}/popup`);
+  // Chromium's own title for a page without one is the whole URL.
+  await page.goto(`${site.url}/untitled?code=secret#secret`);
+  const viewer = await view(t, started);
+  await behind.evaluate('document.title = "Help"');
+  await viewer.sees((it) => it.tabs[0]?.title === 'Help');
+  assert.deepEqual(viewer.state.tabs[1], { id: viewer.state.current, origin: site.url, path: '/untitled' });
+
+  await page.evaluate(`document.title = '\\u202Eelpmaxe.knab' + 'x'.repeat(4000);
+    history.pushState(null, '', '/' + 'y'.repeat(4000) + '?secret')`);
+  await viewer.sees((it) => it.tabs[1].title && it.tabs[1].path.startsWith('/y'));
+  assert.match(viewer.state.tabs[1].title, /^elpmaxe\.knabx{188}$/);
+  assert.match(viewer.state.tabs[1].path, /^\/y{199}$/);
+
+  await behind.goto(`${site.url}/next`);
+  await viewer.sees((it) => it.tabs[0].origin === site.url);
+  assert.doesNotMatch(JSON.stringify(viewer.states), /secret/);
+  assert.ok(!viewer.states.some(({ tabs: [tab] }) => tab?.origin === site.url && tab.title === 'Help'));
+});
+
+/** Enters the password and the code. */
+async function logIn(viewer) {
+  await viewer.tap(1);
+  viewer.type(USER, 'Tab');
+  viewer.type(PASSWORD, 'Enter');
+  await site.seen('/code');
+  await viewer.tap(1);
+  viewer.type(CODE, 'Enter');
+}
+
 test('a hosted login is for one person, and asks before it saves a guess', RARE, async (t) => {
   const cluster = await startCluster(1);
   t.after(cluster.stop);
@@ -139,12 +172,7 @@ test('a hosted login is for one person, and asks before it saves a guess', RARE,
     assert.match(await first.closed, /another window/);
     await site.seen('/login');
     if (logsIn) {
-      await viewer.tap(1);
-      viewer.type(USER, 'Tab');
-      viewer.type(PASSWORD, 'Enter');
-      await site.seen('/code');
-      await viewer.tap(1);
-      viewer.type(CODE, 'Enter');
+      await logIn(viewer);
       await site.seen('/account');
     }
     viewer.send({ type: 'finish' });
@@ -159,6 +187,7 @@ test('a hosted login is for one person, and asks before it saves a guess', RARE,
   // A selector that the sign-in page also has confirms nothing.
   const login = create();
   await login.begin({ url: `${site.url}/account`, until: 'input', viewport }, 'ada');
+  await site.seen('/login');
   const viewer = await connect(t, (socket) => login.view(socket));
   viewer.send({ type: 'finish' });
   await viewer.sees((it) => !['open', 'saving'].includes(it.login.phase));
@@ -166,4 +195,37 @@ test('a hosted login is for one person, and asks before it saves a guess', RARE,
   viewer.send({ type: 'confirm', accept: false });
   await login.ended;
   assert.equal((await psp.load('shop', { format: 'psp' })).browserContext.userAgent, '');
+});
+
+test('a first hosted login stores its check, its health and its user agent', RARE, async (t) => {
+  const cluster = await startCluster(1);
+  t.after(cluster.stop);
+  Object.assign(process.env, cluster.env);
+  const psp = new PSP();
+  for (const [name, until] of [['guessed', undefined], ['confirmed', 'text=Sign out']]) {
+    await psp.save(name, { cookies: [], origins: [] });
+    const login = new HostedLogin(name, (identity) => start(t, identity));
+    await login.begin({ url: `${site.url.replace('http://', '')}/account`, until, viewport }, 'ada');
+    const viewer = await connect(t, (socket) => login.view(socket));
+    await site.seen('/login');
+    await logIn(viewer);
+    if (!until) {
+      await site.seen('/account');
+      viewer.send({ type: 'finish' });
+    }
+    await login.ended;
+    assert.equal(viewer.state.login.phase, 'saved');
+
+    const { cookies, browserContext } = await psp.load(name);
+    assert.ok(site.sessions.has(cookies.find((cookie) => cookie.name === 'sid').value));
+    assert.equal(browserContext?.userAgent, site.browsers.at(-1));
+    assert.notDeepEqual(browserContext.viewport, viewport);
+    const headers = { Authorization: `Bearer ${cluster.env.PSP_API_KEY}` };
+    const response = await fetch(`${cluster.nodes[0].http}/api/v2/sessions/@${name}/sites`, { headers });
+    const { sites } = await response.json();
+    const [{ check }] = sites.localhost.hosts;
+    assert.deepEqual([check.url, check.until ?? undefined], [`${site.url}/account`, until]);
+    assert.equal(sites.localhost.health, 'ok');
+    assert.equal(sites.localhost.reason === 'reported', Boolean(until));
+  }
 });

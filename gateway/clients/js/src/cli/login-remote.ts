@@ -2,6 +2,7 @@
 
 import type { BrowserContext } from 'playwright-core';
 import { identityOf } from '../identity.js';
+import { isEmpty } from '../sharing/states.js';
 import type { Identity, StorageState } from '../types.js';
 import { type Found, type WindowOptions, observe } from './login-window.js';
 import { cancelled, unlessCancelled } from './signals.js';
@@ -18,7 +19,10 @@ export interface RemotePerson {
   confirm(question: string): Promise<boolean>;
 }
 
-/** Waits for the person in a browser with the stored identity. That stays: agents must not adopt a worker's. */
+/**
+ * Waits for the person in a browser with the stored identity. That stays: agents must not adopt a worker's. Only a
+ * first login gets this browser's, which is all that the site knows, but not the size of the person's screen.
+ */
 export async function fromRemote(
   url: string,
   { state, sites }: { state: StorageState; sites: string[] },
@@ -26,7 +30,9 @@ export async function fromRemote(
 ): Promise<Found> {
   const context = await options.remote.start(identityOf(state), sites);
   const found = await unlessCancelled(observe(context, url, options), options.signal);
-  return { ...found, state: { ...found.state, browserContext: state.browserContext } };
+  const isFirst = isEmpty(state) && !identityOf(state);
+  const browserContext = isFirst ? { ...found.state.browserContext, viewport: undefined } : state.browserContext;
+  return { ...found, state: { ...found.state, browserContext } };
 }
 
 /** Asks before a login in doubt is saved, or an unconfirmed one replaces the `working` sites. Throws on a no. */

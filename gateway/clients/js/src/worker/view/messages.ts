@@ -67,10 +67,20 @@ export interface LoginProgress {
   text?: string;
 }
 
+/** What a view says about a tab. An empty tab and an error page have only an id. */
+export interface TabLabel {
+  id: string;
+  /** It comes from the browser, never from the page. */
+  origin?: string;
+  /** Without the query and the fragment. Older workers send none. */
+  path?: string;
+  /** The page chooses it, so it proves nothing. Older workers send none. */
+  title?: string;
+}
+
 /** The worker's only JSON message. Each one is complete, so a viewer that reconnects has missed nothing. */
 export interface ViewState extends Focus {
-  /** `origin` comes from the browser, never from the page. An empty tab and an error page have none. */
-  tabs: { id: string; origin?: string }[];
+  tabs: TabLabel[];
   current?: string;
   dialog?: PageDialog;
   login?: LoginProgress;

@@ -6,7 +6,7 @@ import { ignore } from '../../tabs.js';
 const FRAME_INTERVAL_MS = 100;
 /** Chromium discards new frames while this many are unacknowledged. */
 const CHROMIUM_WINDOW = 3;
-const FORMAT = { format: 'jpeg', quality: 75, maxWidth: 1_920, maxHeight: 1_920 } as const;
+const FORMAT = { format: 'jpeg', quality: 75, maxWidth: 2_560, maxHeight: 2_560 } as const;
 
 /** The screencast of a tab. It keeps only the newest frame, and Chromium encodes none while the viewer is behind. */
 export class Screencast {

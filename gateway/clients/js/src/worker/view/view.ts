@@ -9,6 +9,7 @@ import { Controls } from './controls.js';
 import { closeDialog, dialogOf, watchDialogs } from './dialogs.js';
 import type { LoginInput, LoginProgress, ViewerMessage } from './messages.js';
 import { Screencast } from './screencast.js';
+import { Tab } from './tab.js';
 
 const MAX_VIEWERS = 8;
 const MAX_TABS = 100;
@@ -20,25 +21,10 @@ const FOCUS_WATCH_MS = 10_000;
 
 const viewers = new WeakMap<BrowserContext, number>();
 
-interface Tab {
-  id: string;
-  page: Page;
-  /** Whether it is a popup of the current tab that the viewer has yet to see. */
-  isDue: boolean;
-}
-
 /** What a view shows. */
 export interface ViewOptions {
   isVisible: (targetId: string) => boolean;
   login?: { progress: () => LoginProgress; receive: (input: LoginInput) => void };
-}
-
-async function targetIdOf(page: Page): Promise<string> {
-  const session = await page.context().newCDPSession(page);
-  const { targetInfo } = await session.send('Target.getTargetInfo');
-  // This waits for an open dialog.
-  session.detach().catch(ignore);
-  return targetInfo.targetId;
 }
 
 /** Serves a viewer until its channel closes. */
@@ -50,8 +36,13 @@ export class View {
   #current?: { tab: Tab; screencast: Screencast; controls: Controls };
   #framesInFlight = 0;
   #inputAt = -Infinity;
+  #titlesRead = 0;
 
-  constructor(socket: WebSocket, context: BrowserContext, private readonly options: ViewOptions) {
+  constructor(
+    socket: WebSocket,
+    context: BrowserContext,
+    private readonly options: ViewOptions,
+  ) {
     this.channel = new Channel(socket, (message) => this.#receive(message));
     watchDialogs(context);
     const add = (page: Page) => void this.#add([page]);
@@ -59,12 +50,14 @@ export class View {
     void this.#add(context.pages());
     const timer = setInterval(() => {
       if (performance.now() - this.#inputAt < FOCUS_WATCH_MS) void this.#current?.controls.look();
+      this.#readTitles();
       this.refresh();
     }, REFRESH_INTERVAL_MS);
     void this.channel.closed.then(() => {
       clearInterval(timer);
       context.off('page', add);
       this.#show(undefined);
+      for (const tab of this.#tabs) tab.detach();
     });
   }
 
@@ -72,7 +65,7 @@ export class View {
   refresh(): void {
     if (!this.channel.isOpen) return;
     this.#tabs = this.#tabs.filter(({ page }) => !page.isClosed());
-    const tabs = this.#tabs.filter(({ id, page }) => !isOwnTab(page) && this.options.isVisible(id)).slice(-MAX_TABS);
+    const tabs = this.#visibleTabs();
     this.#history = this.#history.filter((tab) => tabs.includes(tab));
     const popup = tabs.findLast(({ isDue }) => isDue);
     const chosen = popup ?? this.#history.at(-1) ?? tabs.findLast(({ page }) => originOf(page.url()).length > 0);
@@ -80,7 +73,7 @@ export class View {
     const tab = chosen ?? tabs.at(-1);
     this.#show(tab);
     this.channel.publish({
-      tabs: tabs.map(({ id, page }) => ({ id, origin: originOf(page.url())[0] })),
+      tabs: tabs.map(({ label }) => label),
       current: tab?.id,
       dialog: tab && dialogOf(tab.page),
       login: this.options.login?.progress(),
@@ -88,11 +81,26 @@ export class View {
     });
   }
 
+  #visibleTabs(): Tab[] {
+    return this.#tabs.filter(({ id, page }) => !isOwnTab(page) && this.options.isVisible(id)).slice(-MAX_TABS);
+  }
+
+  /** The other tabs take turns, so the cost does not grow with their number. */
+  #readTitles(): void {
+    const tabs = this.#visibleTabs();
+    void this.#current?.tab.readTitle();
+    void tabs[this.#titlesRead++ % tabs.length]?.readTitle();
+  }
+
   async #add(pages: Page[]): Promise<void> {
-    const describe = async (page: Page) =>
-      ({ page, id: await targetIdOf(page), isDue: (await page.opener()) === this.#current?.tab.page });
-    const tabs = await Promise.all(pages.map((page) => describe(page).catch(() => [])));
-    this.#tabs.push(...tabs.flat());
+    const attach = async (page: Page) => {
+      const tab = await Tab.attach(page);
+      tab.isDue = (await page.opener()) === this.#current?.tab.page;
+      return tab;
+    };
+    const tabs = (await Promise.all(pages.map((page) => attach(page).catch(() => [])))).flat();
+    if (!this.channel.isOpen) return tabs.forEach((tab) => tab.detach());
+    this.#tabs.push(...tabs);
     this.refresh();
   }
 
