@@ -39,6 +39,7 @@ after(async () => {
 
 const mailAbout = (pattern) => smtp.next(({ subject }) => pattern.test(subject));
 const keyboardOf = (page) => page.getByLabel('Type into the page');
+const firstTab = (page) => page.getByLabel('Tabs').getByRole('button').first();
 const showsOrigin = (page, origin) => sees(page.getByLabel('Address'), origin);
 
 /** Waits for a text, and checks the page in its present look. */
@@ -53,7 +54,7 @@ async function inspect(page, name, text) {
 const fitted = (page) =>
   until('the page fits the view', async () => {
     const { picture, view } = await page
-      .locator('canvas:only-child')
+      .locator('.view-pane:only-child canvas')
       .evaluate(({ width, height, parentElement: area }) => ({
         picture: [width, height],
         view: [area.clientWidth, area.clientHeight],
@@ -65,7 +66,7 @@ const fitted = (page) =>
 /** Clicks a row of an agent's page, whose picture is scaled. */
 async function clickRow(page, row) {
   const { width } = IDENTITY.viewport;
-  const canvas = page.locator(`canvas[width="${width}"]:only-child`);
+  const canvas = page.locator(`.view-pane:only-child canvas[width="${width}"]`);
   const scale = (await canvas.boundingBox()).width / width;
   await canvas.click({ position: { x: rowAt(row).x * scale, y: rowAt(row).y * scale } });
 }
@@ -192,7 +193,7 @@ async function scrollByTouch(phone) {
   await visit(phone, '/console/browsers');
   await inspect(phone, 'phone-list', 'shop');
   await follow(phone, 'View');
-  await phone.getByLabel('Tabs').selectOption({ index: 0 });
+  await firstTab(phone).tap();
   await showsOrigin(phone, shop.url);
   const { y } = await phone.locator('canvas[width="1280"]').boundingBox();
   await inspect(phone, 'phone-view', shop.url);
@@ -233,7 +234,7 @@ test("a member uses an agent's tab, and closes its browser", async (t) => {
   await shop.seen('reply Ada');
   await click(4);
   await showsOrigin(page, shop.other);
-  await page.getByLabel('Tabs').selectOption({ index: 0 });
+  await firstTab(page).click();
   await showsOrigin(page, shop.url);
   await page.locator('canvas').hover();
   await inspect(page, 'view', 'can act as you');
@@ -244,7 +245,7 @@ test("a member uses an agent's tab, and closes its browser", async (t) => {
     await shop.seen('scrolled up');
   }
 
-  await button(page, 'Close').click();
+  await button(page, 'Close browser').click();
   await submit(page, 'Close browser');
   await sees(page, 'No browser is running');
   await page.goBack();
@@ -287,7 +288,7 @@ test("a failed last save is still shown when the browser's view is gone", async 
     await route.fulfill({ status: 502, json });
   });
   await visit(page, `/console/browsers/${browserId}`);
-  await button(page, 'Close').click();
+  await button(page, 'Close browser').click();
   await submit(page, 'Close browser');
   await sees(page, 'No browser is running');
   await sees(page, json.error);
@@ -320,4 +321,79 @@ test('a member schedules checks, runs one, and gives up a new login', RARE, asyn
   await button(page, 'Discard the new one').click();
   await sees(page, 'Nothing was saved');
   assert.match(JSON.stringify((await api('GET', '/sessions/@shop')).cookies), /working/);
+});
+
+/** Presses a row of a page that has the view's size. */
+async function pressRow(page, row) {
+  await fitted(page);
+  await page.locator('canvas').click({ position: rowAt(row) });
+}
+
+test('a first login begins in the empty list, and survives mistakes and giving up', RARE, async (t) => {
+  // The other tests have left notes at the shared site.
+  const shop = await startTwoFactorSite();
+  t.after(shop.stop);
+  await site.operator('POST', '/tenants', { name: 'newcomer', plan: 'payg' });
+  const { key } = await site.operator('POST', '/tenants/newcomer/keys', { name: 'ada', role: 'owner' });
+  const api = site.api(key);
+  const page = await open(t, { key });
+  const address = `${shop.url.replace('http://', '')}/account`;
+  const begin = (name, url = address) => submit(page, 'Open browser', { Name: name, 'Address of the site': url });
+  await follow(page, 'Logins');
+  await button(page, 'Log in to a site').click();
+  await begin('my shop');
+  await inspect(page, 'new-invalid', 'The name “my shop” is invalid');
+  await begin('my-shop', 'ftp://localhost');
+  await sees(page.getByRole('dialog'), 'The URL "ftp://localhost" is invalid');
+  await begin('my-shop');
+  await shop.seen('/login');
+  await button(page, 'Discard').click();
+  await submit(page, 'Close browser');
+  await inspect(page, 'new-given-up', 'Log in here, import a file, or delete it');
+  await button(page, 'Log in').waitFor();
+
+  await follow(page, 'Logins');
+  await button(page, 'Log in').click();
+  await page.getByLabel('Words shown').fill('Sign out');
+  await begin('my-shop');
+  await shop.seen('/login');
+  await pressRow(page, 1);
+  await page.keyboard.insertText(USER);
+  await pressRow(page, 2);
+  await page.getByPlaceholder('Type the password').fill(PASSWORD);
+  await page.keyboard.press('Enter');
+  await shop.seen('/code');
+  await pressRow(page, 1);
+  await page.getByPlaceholder('Type or paste here').fill(CODE);
+  await page.keyboard.press('Enter');
+  await sees(page, 'Saved the login to localhost');
+  await follow(page, 'Go to the login');
+  await inspect(page, 'new-saved', 'Seen working at localhost');
+  await sees(page, 'Must show text=Sign out');
+
+  await until('the browser has ended', async () => (await api('GET', '/browsers')).count === 0);
+  await follow(page, 'Logins');
+  await button(page, 'Log in').click();
+  await begin('my-shop');
+  await sees(page, 'The login “my-shop” exists already');
+  assert.equal((await api('GET', '/browsers')).count, 0);
+});
+
+test("an owner changes the idle limit, and sees a login's proxy without its password", RARE, async (t) => {
+  const api = site.api(site.keys.enterprise);
+  await api('PUT', '/sessions/@abroad', { cookies: [] });
+  await api('PUT', '/sessions/@abroad/proxy', { server: 'http://proxy.example:3128', username: 'u', password: 'hush' });
+  const page = await open(t, { key: site.keys.enterprise });
+  await visit(page, '/console/logins/@abroad?tab=details');
+  await inspect(page, 'proxy', 'http://proxy.example:3128');
+  assert.doesNotMatch(await page.content(), /hush/);
+
+  await follow(page, 'Plan and spending');
+  await inspect(page, 'idle-limit', /Idle limit\s*15 min/);
+  await button(page, 'Change idle limit').click();
+  await submit(page, 'Save', { 'Idle limit': 'None' });
+  await sees(page, /Idle limit\s*None$/);
+  assert.equal((await api('GET', '/tenant')).browserIdleSeconds, 0);
+  await follow(page, 'Audit log');
+  await sees(page, 'removed the idle limit of browsers');
 });

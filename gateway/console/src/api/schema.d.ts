@@ -1044,6 +1044,22 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v2/browsers/{id}/uploads": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post: operations["uploadFile"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v2/browsers/{id}/view": {
         parameters: {
             query?: never;
@@ -1599,6 +1615,22 @@ export interface paths {
         put: operations["nameSession"];
         post?: never;
         delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v2/sessions/{id}/proxy": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get: operations["showProxy"];
+        put: operations["setProxy"];
+        post?: never;
+        delete: operations["removeProxy"];
         options?: never;
         head?: never;
         patch?: never;
@@ -2353,6 +2385,7 @@ export interface components {
         } & {
             [key: string]: unknown;
         };
+        BrowserFailure: "memory" | "crash";
         BrowserPurpose: "agents" | "check" | "login";
         BrowserTerms: {
             concurrent: number;
@@ -2381,6 +2414,7 @@ export interface components {
             tenant: string;
         };
         CaptureInput: {
+            allSites?: boolean | null;
             description?: string | null;
             name?: string | null;
             origins?: string[] | null;
@@ -2508,8 +2542,13 @@ export interface components {
             count: number;
         };
         ConnectInput: {
+            allSites?: boolean | null;
+            idleSeconds?: number | null;
+            locale?: string | null;
             timeout?: number | null;
+            timezoneId?: string | null;
             url?: string | null;
+            viewport?: Record<string, never> | null;
         };
         Connected: {
             browserId: string;
@@ -2519,6 +2558,7 @@ export interface components {
             session: Record<string, never>;
             sessionId: string;
             sessionName: string;
+            warnings?: string[];
         };
         Cookie: {
             domain?: string;
@@ -2961,6 +3001,7 @@ export interface components {
         };
         LeaseReport: {
             ended?: boolean;
+            failure?: components["schemas"]["BrowserFailure"] | null;
             minutes: number;
             token: string;
         };
@@ -3177,6 +3218,7 @@ export interface components {
         OperatorTenantInput: {
             alertsMicroDollars?: number[] | null;
             approved?: boolean | null;
+            browserIdleSeconds?: number | null;
             copies?: components["schemas"]["Copies"] | null;
             copiesFollowPlan?: boolean | null;
             limits?: components["schemas"]["Limits"] | null;
@@ -3286,6 +3328,11 @@ export interface components {
             key?: number | null;
         };
         ProviderKind: "none" | "exec" | "kubernetes";
+        ProxyInput: {
+            password?: string | null;
+            server: string;
+            username?: string | null;
+        };
         Readiness: {
             leaderless?: string[];
             meta_stale?: boolean;
@@ -3862,6 +3909,9 @@ export interface components {
             status: number;
             url: string;
         };
+        StoredProxy: {
+            server: string | null;
+        };
         StoredVersion: {
             by?: components["schemas"]["By"];
             bytes: number;
@@ -3899,6 +3949,7 @@ export interface components {
         };
         Tenant: {
             alertsMicroDollars: number[];
+            browserIdleSeconds?: number;
             copies: components["schemas"]["Copies"];
             copiesFollowPlan?: boolean;
             created: string;
@@ -3928,6 +3979,7 @@ export interface components {
         };
         TenantInput: {
             alertsMicroDollars?: number[] | null;
+            browserIdleSeconds?: number | null;
             spendingCapMicroDollars?: number | null;
             spendingCapRefusesUse?: boolean | null;
             title?: string | null;
@@ -3970,6 +4022,11 @@ export interface components {
         };
         Upgraded: {
             format: number;
+        };
+        Upload: {
+            bytes: number;
+            name: string;
+            path: string;
         };
         Usage: {
             days: components["schemas"]["UsageDay"][];
@@ -7066,6 +7123,53 @@ export interface operations {
             504: components["responses"]["E504"];
         };
     };
+    uploadFile: {
+        parameters: {
+            query?: {
+                name?: string;
+            };
+            header?: never;
+            path: {
+                id: components["parameters"]["Id"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/octet-stream": unknown;
+            };
+        };
+        responses: {
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Upload"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            402: components["responses"]["E402"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            409: components["responses"]["E409"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            415: components["responses"]["E415"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            501: components["responses"]["E501"];
+            502: components["responses"]["E502"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
+        };
+    };
     liveView: {
         parameters: {
             query?: never;
@@ -8120,7 +8224,10 @@ export interface operations {
     };
     sessionCdp: {
         parameters: {
-            query?: never;
+            query?: {
+                idleSeconds?: number;
+                allSites?: boolean;
+            };
             header?: never;
             path: {
                 id: components["parameters"]["Id"];
@@ -9078,6 +9185,127 @@ export interface operations {
             429: components["responses"]["E429"];
             431: components["responses"]["E431"];
             500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
+        };
+    };
+    showProxy: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["Id"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StoredProxy"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            402: components["responses"]["E402"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            409: components["responses"]["E409"];
+            410: components["responses"]["E410"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+        };
+    };
+    setProxy: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["Id"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ProxyInput"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StoredProxy"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            402: components["responses"]["E402"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            409: components["responses"]["E409"];
+            410: components["responses"]["E410"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            415: components["responses"]["E415"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            502: components["responses"]["E502"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
+        };
+    };
+    removeProxy: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["Id"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StoredProxy"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            402: components["responses"]["E402"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            409: components["responses"]["E409"];
+            410: components["responses"]["E410"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            502: components["responses"]["E502"];
             503: components["responses"]["E503"];
             504: components["responses"]["E504"];
             507: components["responses"]["E507"];

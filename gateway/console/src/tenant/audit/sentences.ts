@@ -1,7 +1,7 @@
 // Turns audit records into sentences. A record is three signed texts, so each kind is recognized by a pattern.
 
 import type { Schema } from '../../api/client';
-import { money, plural } from '../../ui/format';
+import { exactDuration, money, plural } from '../../ui/format';
 
 /** The texts of an audit record. */
 export type Act = Pick<Schema<'AuditRecord'>, 'by' | 'what' | 'on'>;
@@ -110,6 +110,11 @@ const TENANT_RULES: Rule[] = [
   [/^copies follow plan false$/, () => 'made the copies independent of the plan'],
   [/^e-mail sign-in true$/, () => 'turned on sign-in by e-mail'],
   [/^e-mail sign-in false$/, () => 'turned off sign-in by e-mail'],
+  [/^idle limit of browsers 0$/, () => 'removed the idle limit of browsers'],
+  [
+    /^idle limit of browsers (\d+)$/,
+    (seconds) => `set the idle limit of browsers to ${exactDuration(+seconds * 1000)}`,
+  ],
   [/^chosen plan (.*)/, (plan) => `chose the plan ${plan}`],
   [/^approved true$/, () => 'allowed all members to open live views'],
   [/^approved false$/, () => 'allowed only the founder to open live views'],

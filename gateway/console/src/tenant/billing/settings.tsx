@@ -6,6 +6,7 @@ import {
   Badge,
   Button,
   CheckField,
+  exactDuration,
   Facts,
   Loaded,
   money,
@@ -13,9 +14,11 @@ import {
   Page,
   parseMoney,
   Section,
+  SelectField,
   TextField,
   thisMonth,
 } from '../../ui';
+import { useHasBrowsers } from '../browsers/queries';
 import { usePermissions } from '../caller';
 import { useAccount, useInvoice, useTenant } from '../queries';
 import { CapNotice } from './cost';
@@ -151,6 +154,42 @@ function Plan({ tenant: { plan, limits, retention, regions } }: { tenant: Tenant
   );
 }
 
+const IDLE_LIMITS_SECONDS = [0, 300, 900, 1800, 3600, 14_400];
+const idleText = (seconds: number) => (seconds ? exactDuration(seconds * 1000) : 'None');
+
+function Browsers({ idleSeconds }: { idleSeconds: number }) {
+  const may = usePermissions();
+  const [chosen, setChosen] = useState<number>();
+  const choices = [...new Set([...IDLE_LIMITS_SECONDS, idleSeconds])].sort((one, other) => one - other);
+  return (
+    <Section
+      title="Hosted browsers"
+      description="An idle agent’s tabs are saved and closed, so that a forgotten connection stops costing money."
+      actions={may.manage && <Button onClick={() => setChosen(idleSeconds)}>Change idle limit</Button>}
+    >
+      <div className="card">
+        <Facts facts={{ 'Idle limit': idleText(idleSeconds) }} />
+      </div>
+      {chosen !== undefined && (
+        <ActionDialog
+          title="Change the idle limit"
+          submit="Save"
+          action={() => change({ browserIdleSeconds: chosen })}
+          onClose={() => setChosen(undefined)}
+        >
+          <SelectField
+            label="Idle limit"
+            hint="It applies to new connections. Commands, transfers and a visible live view count as activity."
+            value={String(chosen)}
+            onChange={(seconds) => setChosen(Number(seconds))}
+            options={choices.map((seconds) => [String(seconds), idleText(seconds)] as const)}
+          />
+        </ActionDialog>
+      )}
+    </Section>
+  );
+}
+
 function Names({ tenant }: { tenant: Tenant }) {
   const may = usePermissions();
   const [title, setTitle] = useState<string>();
@@ -178,6 +217,7 @@ function Names({ tenant }: { tenant: Tenant }) {
 
 /** The spending cap, the alerts, and the plan's limits. */
 export function SettingsPage() {
+  const hasBrowsers = useHasBrowsers();
   return (
     <Page title="Plan and spending">
       <CapNotice />
@@ -185,6 +225,7 @@ export function SettingsPage() {
         {(tenant) => (
           <>
             <Spending tenant={tenant} />
+            {hasBrowsers && <Browsers idleSeconds={tenant.browserIdleSeconds ?? 0} />}
             <Plan tenant={tenant} />
             <Names tenant={tenant} />
           </>

@@ -2,7 +2,7 @@ import { useNavigate } from '@tanstack/react-router';
 import { useState } from 'react';
 import { api, data } from '../../api/client';
 import { hasCode } from '../../api/error';
-import { ActionDialog, Button } from '../../ui';
+import { ActionDialog, Button, Icon } from '../../ui';
 
 declare module '@tanstack/react-router' {
   interface HistoryState {
@@ -27,10 +27,11 @@ interface CloseProps {
   purpose: string;
   /** The page to go to if there is no warning. The default is to stay. */
   next?: string;
+  label?: string;
 }
 
 /** Asks, and then closes a browser or one of its tab groups. */
-export function CloseButton({ id, sessionId, purpose, next }: CloseProps) {
+export function CloseButton({ id, sessionId, purpose, next, label = 'Close' }: CloseProps) {
   const [isAsking, setAsking] = useState(false);
   const navigate = useNavigate();
   function leave(warnings: string[]) {
@@ -39,8 +40,8 @@ export function CloseButton({ id, sessionId, purpose, next }: CloseProps) {
   }
   return (
     <>
-      <Button variant="quiet" onClick={() => setAsking(true)}>
-        Close
+      <Button className="button quiet bad ending" onClick={() => setAsking(true)}>
+        <Icon name="power" /> {label}
       </Button>
       {isAsking && (
         <ActionDialog
@@ -53,9 +54,10 @@ export function CloseButton({ id, sessionId, purpose, next }: CloseProps) {
         >
           <p>
             {purpose === 'login'
-              ? 'The unfinished login is discarded. The stored one stays as it is.'
+              ? 'The unfinished login is discarded. Nothing is saved or replaced.'
               : 'The login is saved first. An agent that uses these tabs is disconnected.'}
           </p>
+          {next && <p>To keep the browser running, choose Cancel and then Leave.</p>}
         </ActionDialog>
       )}
     </>

@@ -1,4 +1,4 @@
-// The WebSocket of a live view. It closes while the page is hidden, and reconnects with a new ticket.
+// The WebSocket of a live view. It reconnects with a new ticket.
 
 import { api, data, sleep } from '../../api/client';
 import { ApiError } from '../../api/error';
@@ -8,11 +8,19 @@ import { CLOSE_FINAL, HEARTBEAT_MS, type ViewerMessage, type ViewState } from '.
 const RETRY_DELAYS_MS = [300, 1000, 2000, 4000, 8000];
 const SILENCE_LIMIT_MS = 3 * HEARTBEAT_MS;
 
+/** A width and a height in pixels. */
+export interface Size {
+  width: number;
+  height: number;
+}
+
 /** What the page knows of a view. */
 export interface ViewStatus {
   isLive?: boolean;
   browser?: { purpose: string; sessionId: string };
   state?: ViewState;
+  /** The size of the latest frame. */
+  picture?: Size;
   /** Why it has stopped reconnecting. */
   error?: Error;
 }
@@ -92,6 +100,9 @@ export class Connection {
     this.#drawn = this.#drawn.then(async () => {
       const image = frame && (await createImageBitmap(frame).catch(() => null));
       if (this.canvas) {
+        if (image && (image.width !== this.canvas.width || image.height !== this.canvas.height)) {
+          this.update({ picture: { width: image.width, height: image.height } });
+        }
         // Setting the size also clears it.
         this.canvas.width = image?.width ?? 0;
         this.canvas.height = image?.height ?? 0;

@@ -63,7 +63,7 @@ export function Keyboard({ ref, send, field, target }: KeyboardProps) {
   }
 
   return (
-    <div className="view-bar">
+    <div className="view-bar view-keys">
       {/* Never of the type password: a password manager would fill in the console's API key, and the site would get it. */}
       <input
         ref={input}

@@ -3,6 +3,7 @@ import { useEffect, useReducer, useState, useSyncExternalStore } from 'react';
 import { hasCode } from '../../api/error';
 import { usePathParam } from '../../shell/router';
 import { Button, Empty, ErrorNotice, Message, Notice, Page } from '../../ui';
+import { useLogin } from '../login/queries';
 import { Connection, type ViewStatus } from './connection';
 import type { LoginProgress } from './messages';
 import { Viewer } from './viewer';
@@ -13,18 +14,19 @@ function onVisibility(callback: () => void) {
   return () => document.removeEventListener('visibilitychange', callback);
 }
 
-function Progress({
-  login: { phase, sites, text = '' },
-  connection,
-}: {
+interface ProgressProps {
   login: LoginProgress;
+  sessionId: string;
   connection: Connection;
-}) {
+}
+
+function Progress({ login: { phase, sites, text = '' }, sessionId, connection }: ProgressProps) {
+  const isFirst = useLogin(sessionId).data?.entries.length === 0;
   const reply = (accept: boolean) => () => connection.send({ type: 'confirm', accept });
   if (phase === 'saved')
     return (
       <Notice tone="ok" title={`Saved the login to ${sites.join(', ')}`}>
-        Waiting agents now continue. <Message text={text} />
+        Agents can use it now, and waiting ones continue. <Message text={text} />
       </Notice>
     );
   if (phase === 'failed')
@@ -35,13 +37,13 @@ function Progress({
     );
   if (phase !== 'asking') return <Notice title="Saving the login…">This waits if an agent holds its lock.</Notice>;
   return (
-    <Notice tone="warn" title="Replace the stored login?">
+    <Notice tone="warn" title={isFirst ? 'Save this login anyway?' : 'Replace the stored login?'}>
       <div className="stack">
         <p>{text}</p>
         <div className="row">
-          <Button onClick={reply(false)}>Discard the new one</Button>
-          <Button variant="danger" onClick={reply(true)}>
-            Replace it
+          <Button onClick={reply(false)}>{isFirst ? 'Discard it' : 'Discard the new one'}</Button>
+          <Button variant={isFirst ? 'primary' : 'danger'} onClick={reply(true)}>
+            {isFirst ? 'Save it' : 'Replace it'}
           </Button>
         </div>
       </div>
@@ -55,6 +57,7 @@ function LiveView({ id }: { id: string }) {
   const { browser, state, error } = status;
   const login = state?.login;
   const isOver = login?.phase === 'saved' || login?.phase === 'failed';
+  // A viewer counts as activity, so a forgotten tab would keep the browser from its idle limit.
   const isWanted = useSyncExternalStore(onVisibility, () => !document.hidden) && !error && !isOver;
   useEffect(() => {
     const stop = new AbortController();
@@ -65,13 +68,13 @@ function LiveView({ id }: { id: string }) {
   const isGone = hasCode(error, 'browser_not_found');
   const isShown = !error && (!login || login.phase === 'open');
   return (
-    <Page title={browser?.purpose === 'login' ? 'Log in again' : 'Live view'}>
+    <Page title={browser?.purpose === 'login' ? 'Log in' : 'Live view'}>
       {isShown ? (
         <Viewer id={id} connection={connection} status={status} />
       ) : (
         <div className="stack">
-          {login && (isOver || !error) ? (
-            <Progress login={login} connection={connection} />
+          {login && browser && (isOver || !error) ? (
+            <Progress login={login} sessionId={browser.sessionId} connection={connection} />
           ) : isGone ? (
             <Empty title="This browser has ended">
               If you were logging in, the login’s page shows whether it was saved.

@@ -1,5 +1,6 @@
+import { useQuery } from '@tanstack/react-query';
 import { useState } from 'react';
-import { api } from '../../api/client';
+import { api, data } from '../../api/client';
 import { ActionDialog, Button, bytes, Facts, TextField, Time } from '../../ui';
 import { usePermissions } from '../caller';
 import { Tags } from '../logins/table';
@@ -39,6 +40,10 @@ function NameButton({ id }: { id: string }) {
 /** A login's names, times and size, and its erasure. */
 export function Details({ login }: { login: Login }) {
   const may = usePermissions();
+  const proxy = useQuery({
+    queryKey: ['login', login.id, 'proxy'],
+    queryFn: () => data(api.GET('/api/v2/sessions/{id}/proxy', about(login.id))),
+  }).data?.server;
   return (
     <>
       <div className="card">
@@ -53,6 +58,12 @@ export function Details({ login }: { login: Login }) {
             Expires: <Time at={login.expires} exact none="Never" />,
             Size: bytes(login.bytes),
             Encryption: login.encrypted && 'By your client, too',
+            Proxy: proxy && (
+              <>
+                <code>{proxy}</code>
+                <small>Its hosted browsers reach all sites through it.</small>
+              </>
+            ),
           }}
         />
       </div>

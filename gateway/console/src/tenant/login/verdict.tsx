@@ -149,11 +149,19 @@ export function Verdict({ login, sites, onRollback }: VerdictProps) {
               <div className="stack">{paragraphs.slice(MAX_SITES)}</div>
             </details>
           )}
-          {isEmpty && <p>This login has no cookies and no storage. Import a file, or save it from an agent.</p>}
+          {isEmpty && (
+            <p>
+              This login has no cookies and no storage.{' '}
+              {hasBrowsers
+                ? 'Log in here, import a file, or delete it if you do not need it.'
+                : 'Import a file, or save it from an agent.'}
+            </p>
+          )}
           {isListed && <p>If the removal was intended, ignore it: its warning ends after a week.</p>}
           {hasBrowsers && (
             <LogInAgain
               id={login.id}
+              title={isEmpty && !lost.length && !removed.length ? 'Log in' : 'Log in again'}
               addresses={loginPages(explanations, { sites, addresses })}
               isUrgent={isWiped || tone === 'bad' || tone === 'warn'}
             />

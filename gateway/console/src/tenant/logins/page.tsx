@@ -1,11 +1,14 @@
 import { Link } from '@tanstack/react-router';
+import { useState } from 'react';
 import { useSearchParams } from '../../shell/router';
-import { Button, count, Empty, Loaded, Page, plural, SelectField } from '../../ui';
+import { Button, count, Empty, Icon, Loaded, Page, plural, SelectField } from '../../ui';
+import { useHasBrowsers } from '../browsers/queries';
 import { usePermissions } from '../caller';
 import { FilterField } from '../filter-field';
 import { HEALTH_FILTERS } from './health';
 import { ImportButton } from './import';
 import { Live } from './live';
+import { NewLoginDialog } from './new-login';
 import { loginPath, useSearch, type Filter } from './search';
 import { IncompleteNotice, LoginTable } from './table';
 
@@ -50,11 +53,15 @@ export function LoginsPage() {
   };
   const isFiltered = Object.values(filter).some(Boolean);
   const found = useSearch(filter);
+  // The dialog outlasts the empty state, which ends as soon as the new login exists.
+  const [isLoggingIn, setLoggingIn] = useState(false);
+  const hasBrowsers = useHasBrowsers();
+  const logIn = () => setLoggingIn(true);
   const empty =
     isFiltered || found.hasNextPage ? (
       <NoMatch prefix={filter.prefix} hasMore={found.hasNextPage} />
     ) : (
-      <Empty title="No logins yet">
+      <Empty title="No logins yet" action={hasBrowsers && <Button onClick={logIn}>Log in to a site</Button>}>
         {may.write ? (
           <>
             Drop a file of cookies here, or <Link to="/">save your first login</Link>.
@@ -70,6 +77,11 @@ export function LoginsPage() {
       actions={
         <>
           <Live />
+          {hasBrowsers && (
+            <Button onClick={logIn}>
+              <Icon name="globe" /> Log in
+            </Button>
+          )}
           {may.write && <ImportButton />}
         </>
       }
@@ -110,6 +122,7 @@ export function LoginsPage() {
           </div>
         )}
       </Loaded>
+      {isLoggingIn && <NewLoginDialog onClose={() => setLoggingIn(false)} />}
     </Page>
   );
 }
