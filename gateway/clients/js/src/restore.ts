@@ -94,15 +94,22 @@ export function apply({ context, attached }: Target, saved: StorageState, timeou
   return step('restore the login', timeoutMs, write());
 }
 
-/** Gives some hosts of a context of `use` exactly what a state has of them. */
-export function rewrite(context: BrowserContext, state: StorageState, has: HostFilter, timeoutMs: number) {
+/**
+ * Gives some hosts of a context of `use` exactly what a state has of them. `origins` are those of them that may have
+ * storage, in a context that has other origins, too.
+ */
+export function rewrite(
+  context: BrowserContext, state: StorageState, has: HostFilter, timeoutMs: number, origins?: string[],
+) {
   const write = async () => {
-    const present: StorageState = await context.storageState({ indexedDB: true });
+    const present: StorageState = origins
+      ? { cookies: [], origins: origins.map((origin) => ({ origin, localStorage: [] })) }
+      : await context.storageState({ indexedDB: true });
     const old = partOf(present, has);
     const wanted = folded(partOf(state, has), old);
     // Another site may rotate a cookie meanwhile, so its cookies are not written back either.
     // An older Playwright cannot replace a whole context.
-    if (!sitesIn(present, []).every(has) || typeof context.setStorageState !== 'function') {
+    if (origins || !sitesIn(present, []).every(has) || typeof context.setStorageState !== 'function') {
       await writeOrigins(context, wanted.origins);
       return replaceCookies(context, wanted.cookies, has);
     }

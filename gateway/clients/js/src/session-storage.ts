@@ -9,6 +9,8 @@ import type { StorageState } from './types.js';
 
 type Origin = StorageState['origins'][number];
 type Entries = Origin['localStorage'];
+/** The result of the script `READ_TAB`. */
+export type TabEntries = [origin: string, entries: Entries];
 
 /** The names that the script `MIRROR` uses in localStorage: for the last restore's number, and for the entries. */
 const [MARK, PREFIX] = ['psp-edge:session', 'psp-edge:session:'];
@@ -102,28 +104,36 @@ function joined(state: StorageState, found: Map<string, Entries>): StorageState 
   return { ...state, origins: [...origins.values()] };
 }
 
-/** Adds sessionStorage to Playwright's state: that of the mirror, or else of the open tabs, where the newest wins. */
-export async function withSessionStorage(context: BrowserContext, read: () => Promise<StorageState>): Promise<Reading> {
-  const [frames, everywhere] = [framesOf(context), mirrors.get(context)];
-  const shown = new Set(everywhere ? [] : frames.flatMap((frame) => originOf(frame.url())));
-  const tabs = await Promise.all(frames.map((frame) =>
-    ask<[string, Entries]>(frame, callOf(READ_TAB), everywhere ? MIRRORED_TAB_MS : undefined)));
-  const [state, found, warnings] = [await read(), new Map<string, Entries>(), [] as string[]];
-  for (const tab of tabs) if (tab) found.set(tab[0], [...(found.get(tab[0]) ?? []), ...tab[1]]);
+/** Adds sessionStorage to a state that was read: that of the mirror, or else of the tabs, where the newest wins. */
+export function withTabs(state: StorageState, tabs: TabEntries[], isMirrored: boolean): Reading {
+  const found = new Map<string, Entries>();
+  const warnings = [];
+  for (const [origin, entries] of tabs) found.set(origin, [...(found.get(origin) ?? []), ...entries]);
   for (const { origin, localStorage } of state.origins) {
-    if (!mirrors.has(context) || !localStorage.some(isOurs)) continue;
+    if (!isMirrored || !localStorage.some(isOurs)) continue;
     found.set(origin, unfolded({ origin, localStorage }).sessionStorage ?? []);
     if (localStorage.some(({ name, value }) => name.startsWith(PREFIX) && value === 'false')) {
       warnings.push(`The sessionStorage of ${origin} is too large, so its largest entries are not saved.`);
     }
   }
-  for (const origin of [...shown].filter((it) => !found.has(it))) {
-    warnings.push(`A tab of ${origin} did not answer, so its sessionStorage was not read. Save when it has loaded.`);
-  }
   const origins = state.origins
     .map((it) => ({ ...it, localStorage: it.localStorage.filter((entry) => !isOurs(entry)) }))
     .filter(({ localStorage, indexedDB }) => localStorage.length > 0 || indexedDB?.length);
   return { state: joined({ ...state, origins }, found), seen: [...found.keys()], warnings };
+}
+
+/** Adds the sessionStorage of a context to Playwright's state. */
+export async function withSessionStorage(context: BrowserContext, read: () => Promise<StorageState>): Promise<Reading> {
+  const [frames, everywhere] = [framesOf(context), mirrors.get(context)];
+  const shown = new Set(everywhere ? [] : frames.flatMap((frame) => originOf(frame.url())));
+  const tabs = await Promise.all(frames.map((frame) =>
+    ask<TabEntries>(frame, callOf(READ_TAB), everywhere ? MIRRORED_TAB_MS : undefined)));
+  const reading = withTabs(await read(), tabs.filter((tab) => tab !== undefined), mirrors.has(context));
+  for (const origin of [...shown].filter((it) => !reading.seen.includes(it))) {
+    const advice = 'Save when it has loaded.';
+    reading.warnings.push(`A tab of ${origin} did not answer, so its sessionStorage was not read. ${advice}`);
+  }
+  return reading;
 }
 
 /** Keeps the stored sessionStorage of origins without a tab, unless the rest of their login has left the browser. */

@@ -94,3 +94,16 @@ export async function unload(page: Page): Promise<void> {
   // Another navigation can overtake the first attempt.
   await leave().catch(leave).catch(ignore);
 }
+
+/** The value of an expression in an empty page at each URL. It is null where that fails. */
+export async function evaluateAt(context: BrowserContext, urls: string[], expression: string) {
+  const values: (string | null)[] = urls.map(() => null);
+  const stops = urls.map((origin, index) => ({ origin, index }));
+  const tab = await withPage(context, async (page) => {
+    const evaluate = async ({ index }: { index: number }) => (values[index] = await page.evaluate<string>(expression));
+    await visitEmpty(page, stops, evaluate).catch(ignore);
+    return page;
+  });
+  await tab.video()?.delete().catch(ignore);
+  return values;
+}

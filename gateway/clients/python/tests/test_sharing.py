@@ -257,6 +257,32 @@ class TestSynchronousUse:
             assert page.is_closed() and har.exists()
         assert "green-tea" in stored(shop)
 
+    def test_a_save_reads_only_the_origins_that_the_block_has_opened(self, browser: Browser, shop: Shop) -> None:
+        state = shop.login()
+        items = [{"name": "theme", "value": "dark"}]
+        state["origins"] += [{"origin": f"http://old{index}.localhost", "localStorage": items} for index in range(5)]
+        PSP().save(shop.name, state)
+        loaded: list[str] = []
+        session = browser.new_browser_cdp_session()
+        session.on("Target.targetInfoChanged", lambda event: loaded.append(event["targetInfo"]["url"]))
+        with PSP().use(shop.name, browser) as context:
+            page = shop.open(context)
+            page.evaluate("localStorage.cart = 'green-tea'")
+            page.close()
+            session.send("Target.setDiscoverTargets", {"discover": True})
+        session.detach()
+        assert any(url.startswith(shop.url) for url in loaded)
+        assert [url for url in loaded if "//old" in url] == []
+        assert "green-tea" in stored(shop)
+        assert len(PSP().load(shop.name)["origins"]) == 6
+
+    def test_the_blocks_own_storage_state_is_saved(self, browser: Browser, shop: Shop) -> None:
+        with PSP().use(shop.name, browser) as context:
+            state = context.storage_state()
+            state["origins"].append({"origin": "http://new.localhost", "localStorage": [{"name": "a", "value": "tea"}]})
+            context.set_storage_state(state)
+        assert '"tea"' in stored(shop)
+
     def test_a_page_has_its_own_keys_and_each_tab_its_own_id(self, browser: Browser, shop: Shop) -> None:
         ids = set()
         for _ in range(2):

@@ -5,13 +5,17 @@ import type { PSP } from '../client.js';
 import { NotLoggedInError, hasCode } from '../errors.js';
 import { identityOf } from '../identity.js';
 import { PROGRAM } from '../program.js';
+import type { Agent } from '../sharing/agent.js';
 import type { SessionApi, Sites, Snapshot } from '../sharing/api.js';
 import { changes } from '../sharing/changes.js';
+import type { Clearing } from '../sharing/clearing.js';
 import { onlySite } from '../sharing/protocol/copy.js';
-import { checkUseOptions } from '../sharing/options.js';
+import { type NewSites, checkUseOptions } from '../sharing/options.js';
+import { isForReading } from '../sharing/origins.js';
 import { Lent } from '../sharing/playwright/adapter.js';
 import { ignore } from '../tabs.js';
 import { REASONS } from '../sharing/reasons.js';
+import type { HostFilter } from '../sharing/states.js';
 import type { Started } from './chromium.js';
 import { throwWithSimilar } from './files/similar.js';
 import { writableSession } from './session.js';
@@ -42,6 +46,26 @@ export interface Keeper {
   closeTabs: (tabs: string[], close: () => Promise<void>) => Promise<void>;
   /** Waits for the requests that may rotate a credential. A tab that closed before would lose their responses. */
   settle: () => Promise<void>;
+  /** The hosts whose changes a save would include now. */
+  savedHosts: () => HostFilter;
+  clearing: Clearing;
+}
+
+/** What a hosted browser knows beside the engine. */
+export interface Hosting {
+  newSites: NewSites;
+  /** When a client or a viewer was last active, as a time of `performance.now`. */
+  attendance: { lastAt: number };
+}
+
+function keeperOf(agent: Agent): Keeper {
+  return {
+    save: () => agent.checkpoint(),
+    closeTabs: (tabs, close) => agent.closeTabs(tabs, close),
+    settle: () => agent.adapter.engine.settled(),
+    savedHosts: () => agent.savedHosts,
+    clearing: agent.clearing,
+  };
 }
 
 /** Why a site needs a person. Expired tokens and an interrupted refresh do not count: a page may still renew them. */
@@ -59,7 +83,7 @@ export class KeptLogin {
   private constructor(
     private readonly psp: PSP,
     private readonly api: SessionApi,
-    private readonly options: KeepOptions & { isHosted?: boolean },
+    private readonly options: KeepOptions & { hosting?: Hosting },
     public snapshot: Snapshot,
   ) {}
 
@@ -77,9 +101,9 @@ export class KeptLogin {
     return new KeptLogin(psp, api, options, await api.load());
   }
 
-  /** For a hosted browser, which saves all sites: its clients may log in to new ones. */
-  static async hosted(psp: PSP, api: SessionApi): Promise<KeptLogin> {
-    return new KeptLogin(psp, api, { isHosted: true }, await api.load());
+  /** For a hosted browser, whose clients may log in to new sites. */
+  static async hosted(psp: PSP, api: SessionApi, hosting: Hosting): Promise<KeptLogin> {
+    return new KeptLogin(psp, api, { hosting }, await api.load());
   }
 
   get identity() {
@@ -112,9 +136,10 @@ export class KeptLogin {
   /** Logs the browser in, runs work until it ends or the signal aborts, and saves. The work can save earlier. */
   async run(started: Started, signal: AbortSignal, work: (keeper: Keeper) => Promise<unknown>) {
     const lent = new Lent(started.browser, started.context);
-    const { refresh, separate, rotating, isHosted = false } = this.options;
-    lent.isHosted = isHosted;
-    const sites = isHosted ? undefined : this.sites;
+    const { refresh, separate, rotating, hosting } = this.options;
+    lent.isHosted = hosting !== undefined;
+    lent.newSites = hosting?.newSites;
+    const sites = hosting ? undefined : this.sites;
     const options = { sites, refresh, separate, rotating, waitForLogin: LOGIN_WAIT_SECONDS };
     const [begun, ended] = [new AbortController(), new AbortController()];
     const closed = new Promise<never>((_, reject) => started.context.once('close', () => {
@@ -125,10 +150,7 @@ export class KeptLogin {
       begun.abort();
       void this.#follow(lent, ended.signal);
       void this.#saveAfterRequests(lent, ended.signal);
-      const save = async () => lent.agent?.checkpoint() ?? [];
-      const closeTabs: Keeper['closeTabs'] = async (tabs, close) => lent.agent?.closeTabs(tabs, close);
-      const settle = async () => lent.agent?.adapter.engine.settled();
-      await Promise.race([work({ save, closeTabs, settle }), aborted(signal), closed]).finally(() => ended.abort());
+      await Promise.race([work(keeperOf(lent.agent as Agent)), aborted(signal), closed]).finally(() => ended.abort());
     });
     await unlessCancelled(Promise.race([using, aborted(begun.signal)]), signal);
     await using;
@@ -176,10 +198,17 @@ export class KeptLogin {
     });
   }
 
+  /** A page that polls would fill the history. So without activity, each pause is as long as all earlier ones. */
+  #isUnattended(savedAt: number): boolean {
+    const activeAt = this.options.hosting?.attendance.lastAt ?? Infinity;
+    return performance.now() - savedAt < savedAt - activeAt;
+  }
+
   async #saveAfterRequests({ agent, context }: Lent, signal: AbortSignal): Promise<void> {
     let wake = ignore as () => void;
     let requestedAt = -Infinity;
-    context.on('request', () => {
+    context.on('request', (request) => {
+      if (isForReading(request.url())) return;
       requestedAt = performance.now();
       wake();
     });
@@ -188,6 +217,9 @@ export class KeptLogin {
       if (requestedAt + SETTLE_MS <= savedAt) await new Promise<void>((resolve) => (wake = resolve));
       await sleep(Math.max(SETTLE_MS, savedAt + SAVE_INTERVAL_MS - performance.now()), undefined, { signal })
         .catch(ignore);
+      while (!signal.aborted && this.#isUnattended(savedAt)) {
+        await sleep(SETTLE_MS, undefined, { signal }).catch(ignore);
+      }
       if (signal.aborted) return;
       await agent?.checkpoint().catch((error: Error) => this.#warn(error, signal));
       savedAt = performance.now();

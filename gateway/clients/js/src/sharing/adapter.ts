@@ -72,6 +72,8 @@ export interface Engine extends Listener {
   cancelled(url: string, body?: string): void;
   /** Runs the work's own `addCookies` or `clearCookies`, whose result is no rotation. */
   changeCookies(change: () => Promise<void>): Promise<void>;
+  /** The work calls `setStorageState`, which writes to origins without a request. */
+  replacing(): void;
   /** Returns once the call has been sent and its rotation stored. It throws if it must not be sent. */
   call(call: ApiCall): Promise<void>;
   warn(warning: string): void;
@@ -81,6 +83,8 @@ export interface Engine extends Listener {
 export interface SiteChoice {
   sites: string[];
   known: string[];
+  /** The origins of these sites that may have storage. With them, the context's other origins need not be read. */
+  origins?: string[];
 }
 
 /** One browser, and the user's callbacks. The adapter bounds the time of each step. */
@@ -113,6 +117,8 @@ export interface Adapter {
   /** Replaces the state of some sites, or of all. */
   write(context: Handle, state: StorageState, only?: SiteChoice): Promise<void>;
   read(context: Handle): Promise<{ state: StorageState; warnings: string[] }>;
+  /** The value of an expression in an empty page at each URL, or null. The sites get no request. */
+  evaluateAt?(context: Handle, urls: string[], expression: string): Promise<(string | null)[]>;
   readIdentity(context: Handle): Promise<Identity | undefined>;
   /** The values of an expression in the tabs' inner frames. */
   askFrames(context: Handle, expression: string): Promise<unknown[]>;

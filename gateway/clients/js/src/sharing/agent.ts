@@ -3,12 +3,15 @@
 import { debug } from '../debug.js';
 import { NotLoggedInError, PSPError } from '../errors.js';
 import { identityOf } from '../identity.js';
+import { isOlder } from '../playwright.js';
 import { ignore } from '../tabs.js';
 import type { Adapter, Engine, Handle } from './adapter.js';
 import type { Snapshot } from './api.js';
 import { carryOut } from './calls.js';
 import { newMark } from './chromium/frames.js';
 import { Network, type Tap } from './chromium/network.js';
+import { ENCODING_SINCE } from './chromium/origin-script.js';
+import { Clearing } from './clearing.js';
 import { Driver } from './driver.js';
 import type { Exchange } from './exchange.js';
 import { Follower } from './follower.js';
@@ -24,6 +27,7 @@ import { Repairs } from './repairs.js';
 import { Reports } from './reports.js';
 import { noteWorking } from './rivals.js';
 import { type Trust, changedSites, saveChanges } from './saves.js';
+import type { HostFilter } from './states.js';
 import { TurnLock } from './turn-lock.js';
 import { Updates } from './updates.js';
 
@@ -49,6 +53,7 @@ export class Agent {
   /** The callbacks of `refresh` that run inside the work. They have the lock, and send the token themselves. */
   renewals = 0;
   readonly health: Health;
+  readonly clearing: Clearing;
   readonly #parts: Parts;
   readonly #logins: Logins;
   readonly #repairs: Repairs;
@@ -84,6 +89,7 @@ export class Agent {
     this.#repairs = new Repairs(this.#parts, this.#logins, this.#queue);
     this.#follower = new Follower(this.#parts, { queue: this.#queue, logins: this.#logins, repairs: this.#repairs });
     this.health = new Health(this.#parts, this.#follower);
+    this.clearing = new Clearing(updates.copy, this.#repairs, this.#queue);
     updates.onChange = async () => this.#tap?.widen(updates.cookies.busyDomains);
   }
 
@@ -93,6 +99,11 @@ export class Agent {
 
   get isExclusive(): boolean {
     return this.#parts.settings.isExclusive;
+  }
+
+  /** The hosts whose changes are saved. */
+  get savedHosts(): HostFilter {
+    return this.#logins.savedHosts;
   }
 
   /** Returns what the work returns. */
@@ -182,6 +193,7 @@ export class Agent {
 
   /** Serves a request of the context. Its failure ends the work. */
   async #handle(exchange: Exchange): Promise<void> {
+    if (exchange.kind === 'document') this.#parts.driver.origins.touch(exchange.request.url);
     try {
       await this.#repairs.pause;
       if (!this.#failure) await this.#follower.handle(exchange);
@@ -212,6 +224,9 @@ export class Agent {
         // The turn of the last response may still have to read the cookies.
         if (this.renewals === 0) await this.#queue.run(() => undefined);
         await this.#parts.updates.changeCookies(change);
+      },
+      replacing: () => {
+        if (!this.#parts.driver.isWriting) this.#parts.driver.tap = undefined;
       },
       warn: (warning) => this.#parts.api.warn(warning),
       call: async (call) => {
@@ -275,7 +290,7 @@ export class Agent {
 
   /** Gives the context the stored login, and begins to follow it. */
   async #fill(): Promise<void> {
-    const { copy, driver, settings, updates } = this.#parts;
+    const { api, copy, driver, settings, updates } = this.#parts;
     const isFirst = this.#openedAs === undefined;
     await updates.alone(async () => {
       if (settings.isTest && settings.isIsolated && copy.sites.body.id) copy.only = this.#logins.wanted;
@@ -291,6 +306,7 @@ export class Agent {
         await earlier?.close();
       }
       [this.#openedAs, updates.jar] = [identity, this.#tap];
+      if (!isOlder(api.connection.playwrightVersion(), ENCODING_SINCE)) driver.tap = this.#tap;
       updates.restored();
       await updates.pull();
     });
@@ -424,7 +440,7 @@ export class Agent {
     this.#repairs.end();
     await (this.#examination ??= this.#examine()).catch(ignore);
     await updates.alone(async () => {
-      if (!copy.isIsolated) await driver.freeze();
+      if (!copy.isIsolated) await driver.freeze(this.#logins.savedHosts);
       updates.jar = undefined;
     });
     return true;
@@ -441,9 +457,10 @@ export class Agent {
     }
     // Outside Chromium, a page that goes on running could rotate an exclusive agent's cookie after the save.
     if (settings.isExclusive) await driver.unload();
+    const logins = this.#logins;
     const hasChanges = () =>
-      updates.alone(async () => changedSites(this.#parts, this.#logins, await driver.read()).length > 0);
-    const isUnsure = this.#logins.isUnchecked || this.#follower.rotations.hasNewCookie;
+      updates.alone(async () => changedSites(this.#parts, logins, await driver.read(logins.savedHosts)).length > 0);
+    const isUnsure = logins.isUnchecked || this.#follower.rotations.hasNewCookie;
     const isChecked = settings.hasCheck && (isUnsure || (await hasChanges()));
     const refusal = isChecked ? await this.#check() : undefined;
     await this.#follower.seal();

@@ -6,12 +6,17 @@ import { folded } from '../session-storage.js';
 import { ignore } from '../tabs.js';
 import type { Cookie, Identity, StorageState } from '../types.js';
 import type { Adapter, Begun, Handle, SiteChoice } from './adapter.js';
+import type { Tap } from './chromium/network.js';
 import type { Settings } from './options.js';
+import { type OriginSource, Origins, isForReading } from './origins.js';
 import { type HostFilter, hostOf, isEmpty, partOf, relatedTo, sitesIn, splice, within } from './states.js';
 import { Traffic } from './traffic.js';
 
 export class Driver {
   readonly traffic = new Traffic();
+  readonly origins = new Origins();
+  /** While it is set, `origins` knows the storage. Otherwise Playwright reads all of it, each time. */
+  tap?: Tap;
   /** `open` sets it. */
   context!: Handle;
   /** How often tabs were loaded again. */
@@ -50,14 +55,18 @@ export class Driver {
     this.context = adapter.lent ?? (await adapter.newContext(this.#identity ?? {}, initial));
     if (settings.isExisting) await this.#enter(state);
     else if (!isPlain) await adapter.write(this.context, state);
+    if (!settings.isExisting) this.origins.written(state);
     const requests = settings.hasCheck || settings.isExclusive ? 'all' : 'documents';
     const login = this.#isFirst ? 'new' : 'stored';
     await Promise.all([adapter.observe(this.context, requests, login), adapter.guard(this.context)]);
   }
 
-  async read(): Promise<StorageState> {
+  /** The context's state. The storage of other hosts than the `wanted` ones may be outdated. */
+  async read(wanted: HostFilter = () => true): Promise<StorageState> {
     if (this.#last) return this.#last;
-    const { state: whole, warnings } = await this.adapter.read(this.context);
+    // If the browser has failed, Playwright's own error says more.
+    const reading = await this.#readChanged(wanted).catch(ignore);
+    const { state: whole, warnings } = reading ?? (await this.adapter.read(this.context));
     const state = { ...whole, ...partOf(whole, (host) => this.#isOwn(host) || !this.#earlierHosts.includes(host)) };
     for (const warning of [...warnings, ...lostOnCapture(JSON.stringify(state))]) this.adapter.engine.warn(warning);
     if (!this.settings.hasUserAgent) this.warnOfMismatch();
@@ -66,8 +75,8 @@ export class Driver {
   }
 
   /** Reads the context for the last time. `read` returns that state from now on, or throws that error. */
-  async freeze(): Promise<void> {
-    this.#last = this.read();
+  async freeze(wanted: HostFilter): Promise<void> {
+    this.#last = this.read(wanted);
     await this.#last.catch(ignore);
   }
 
@@ -86,7 +95,9 @@ export class Driver {
     // A page can write its old tokens while it unloads, so that comes first.
     await adapter.unload([...tabs.keys()]);
     this.isWriting = true;
-    await adapter.write(this.context, state, only).finally(() => (this.isWriting = false));
+    const choice = only && { ...only, origins: this.tap && this.origins.among(has) };
+    await adapter.write(this.context, state, choice).finally(() => (this.isWriting = false));
+    this.origins.written(state, has);
     // The work may have sent a tab elsewhere. The load is not awaited, because its request waits for this restore.
     for (const [tab, url] of tabs) if (!traffic.nextUrl(tab)) adapter.goto(tab, url, false).catch(ignore);
   }
@@ -114,6 +125,8 @@ export class Driver {
   }
 
   begun(request: Begun): void {
+    if (isForReading(request.url)) return;
+    if (request.type === 'document' && request.context === this.context) this.origins.touch(request.url);
     if (request.isVisit && request.context === this.context) {
       this.#userAgent = request.headers['user-agent'];
       if (this.#isFirst) this.#ownHosts.add(hostOf(request.url));
@@ -129,13 +142,35 @@ export class Driver {
     if (other) this.adapter.engine.warn(`The login was saved with ${other}, unlike this context. ${advice}`);
   }
 
+  async #readChanged(wanted: HostFilter): Promise<{ state: StorageState; warnings: string[] } | undefined> {
+    const { adapter, context, tap } = this;
+    const evaluateAt = adapter.evaluateAt?.bind(adapter, context);
+    if (!tap || !evaluateAt) return undefined;
+    const source: OriginSource = {
+      // A document that has stopped loading is in a tab, so the order matters.
+      running: async () => [...this.traffic.loading(context), ...(await this.#shownUrls()), ...(await tap.workers())],
+      readShown: (origins) => tap.readShown(origins),
+      evaluateAt,
+    };
+    const { origins, warnings } = await this.origins.read(source, wanted);
+    return { state: { cookies: await tap.cookies(), origins }, warnings };
+  }
+
+  async #shownUrls(): Promise<string[]> {
+    const tabs = await this.adapter.tabsOf(this.context);
+    return (await Promise.all(tabs.map((tab) => this.adapter.urlsOf(tab)))).flat();
+  }
+
   /** Puts the login into an existing context, and leaves its other sites alone. */
   async #enter(state: StorageState): Promise<void> {
-    this.#earlierHosts = sitesIn((await this.adapter.read(this.context)).state, []);
+    const { state: earlier } = await this.adapter.read(this.context);
+    this.#earlierHosts = sitesIn(earlier, []);
     const only = this.#claim(state);
     // The engine does not see the requests of a page that is already open.
     await this.#unloadOwn();
     await this.adapter.write(this.context, state, only);
+    this.origins.written(splice(earlier, state, within(only.sites, only.known)));
+    for (const url of await this.#shownUrls()) this.origins.touch(url);
   }
 
   /** Notes a state's hosts as the login's, and returns what a write may replace in an existing context. */

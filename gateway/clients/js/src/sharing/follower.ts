@@ -144,11 +144,12 @@ export class Follower {
   }
 
   #notePurpose(exchange: Exchange, purpose: Purpose): void {
-    const { api, copy, updates } = this.#parts;
+    const { api, copy, settings, updates } = this.#parts;
     const { request } = exchange;
     if (request.headers.dpop && !hasPortableKey(copy.base)) api.warn(NOT_PORTABLE);
+    if (purpose.changesUser) exchange.changesUser = true;
+    settings.newSites?.note(exchange, purpose);
     if (!purpose.changesUser) return;
-    exchange.changesUser = true;
     updates.witness.changingUser(request, purpose);
     const urls = [request.url, request.headers.origin ?? request.headers.referer ?? request.url];
     const sites = urls.map((url) => copy.siteOf(hostOf(url)));

@@ -99,6 +99,10 @@ export class Health {
       if (isAbroad || isKeptOut || (last.hasOutage && !last.refusal)) copy.excused.add(site);
       if (findings.every((it) => it.visit.site !== site || it.isAbroad)) copy.ended.add(site);
     }
+    for (const { site, last } of witness.visits.values()) {
+      // A sign-in has failed, or has not been tried.
+      if (copy.isIn(copy.cleared, site) && last.sight?.hasForm) copy.ended.add(site);
+    }
     if (beforeProbe) {
       const unsettled = findings.filter((finding) => this.#needsProbe(finding));
       for (const finding of unsettled.slice(0, MAX_PROBES)) await this.#settle(finding, beforeProbe);
@@ -111,7 +115,20 @@ export class Health {
     for (const site of sitesWith('needs_login').filter(isUnconfirmed)) copy.ended.add(site);
     // A later save, which may probe, decides what becomes of a doubt.
     for (const site of sitesWith('unknown').filter(isUnconfirmed)) (beforeProbe ? copy.doubted : copy.ended).add(site);
-    return findings;
+    return settings.isHosted ? this.#withNewLogins(findings) : findings;
+  }
+
+  /** Adds the hosts that show a login which was made in this context. No `check` follows to confirm it. */
+  #withNewLogins(findings: Finding[]): Finding[] {
+    const { witness } = this.#parts.updates;
+    const showsLogin = ({ last, hasRecovered }: Visit) =>
+      !last.sight?.hasSignIn &&
+      !verdicts.isAtSignIn(last) &&
+      (hasRecovered === true || last.sight?.hasSignOut === true);
+    const isJudged = (visit: Visit) => findings.some((it) => it.visit === visit && (it.verdict ?? it.isAbroad));
+    const renewed = [...witness.visits.values()].filter((visit) => !isJudged(visit) && showsLogin(visit));
+    const added = renewed.map((visit): Finding => ({ visit, url: visit.last.url, verdict: { status: 'ok' } }));
+    return [...findings.filter(({ visit }) => !renewed.includes(visit)), ...added];
   }
 
   /** Whether a request without a secret, as for a passkey, has changed the user. Earlier signs are then outdated. */
@@ -122,7 +139,7 @@ export class Health {
     // Nothing speaks against either user, so the context need not be read.
     if (!finding.verdict?.cause && !finding.hasSigns && !this.#needsProbe(finding)) return true;
     if (last.sight?.hasSignIn || verdicts.isAtSignIn(last)) return false;
-    const present = await updates.alone(() => driver.read());
+    const present = await updates.alone(() => driver.read(copy.within(copy.groupOf(site))));
     const given = new Set(credentialsOf(copy.base).map(({ value }) => value));
     return credentialsOf(copy.part(present, site)).some(({ value }) => !given.has(value));
   }
@@ -248,12 +265,14 @@ export class Health {
     const text = causeOf({ cause, url: masked(url) });
     if (!settings.isVisit) api.warn(`The login ${isClear ? 'has' : 'may have'} ended: ${text}.${fix}`);
     await reports.send({ site, status, cause, url, inferred: true });
+    // Whatever this context shows from now on is newer than its own report.
+    this.#knownFailures.push(recordOf(copy, host)?.failed?.time);
   }
 
   async #tellOther({ visit, verdict, url }: Finding): Promise<void> {
     const { copy, reports, settings } = this.#parts;
     const { host, site, last } = visit;
-    if (copy.isIn(copy.superseded, site) || copy.isIsolated) return;
+    if (copy.isIn(copy.superseded, site) || copy.isIn(copy.cleared, site) || copy.isIsolated) return;
     const record = recordOf(copy, host);
     const isQuiet = last.sight?.hasSignIn === false && !last.refusal && !last.hasOutage && last.status === 200;
     const isAtHome = isQuiet && !isElsewhere(copy, site, [...visit.contacted]);
@@ -263,7 +282,9 @@ export class Health {
     if (verdict ?? (isQuiet && !record?.check?.until)) await reports.dropHeaders(host, last.headers);
     if (!verdict) return;
     const isNews = record?.failing ? this.#knownFailures.includes(record.failed?.time) : !isFresh(copy, site, host);
-    if (isNews || settings.isVisit) await reports.send({ site, status: 'ok', url, inferred: !settings.isVisit });
+    // Like a check, a hosted browser marks the version as good, so that its many saves do not evict that.
+    const marksGood = settings.isVisit || (settings.isHosted && copy.sites.status(site).health !== 'needs_login');
+    if (isNews || settings.isVisit) await reports.send({ site, status: 'ok', url, inferred: !marksGood });
   }
 
   async #find(visit: Visit): Promise<Finding> {

@@ -27,7 +27,7 @@ import { ADVICE, REASONS, checkedAt, inFrame, notLoggedIn } from './reasons.js';
 import { type Reports, isFresh } from './reports.js';
 import { warnOfRival } from './rivals.js';
 import {
-  EMPTY_STATE, addressesIn, hostOf, isEmpty, isSame, partOf, sitesIn, supersedes, withUnvisited,
+  EMPTY_STATE, type HostFilter, addressesIn, hostOf, isEmpty, isSame, partOf, sitesIn, supersedes, withUnvisited,
 } from './states.js';
 import type { TurnLock } from './turn-lock.js';
 import type { Updates } from './updates.js';
@@ -85,6 +85,16 @@ export class Logins {
   get wanted(): string[] | undefined {
     const { copy, settings: { sites, group } } = this.#parts;
     return sites && copy.sites.withGroups([...sites, ...group].map((host) => copy.siteOf(host)));
+  }
+
+  /** The hosts whose changes the agent saves. For a free name, only the server knows which hosts a site has. */
+  get savedHosts(): HostFilter {
+    const { copy, settings: { newSites } } = this.#parts;
+    const { wanted } = this;
+    if (!copy.sites.body.id) return () => true;
+    if (wanted) return copy.within(wanted);
+    const isStored = copy.within(copy.sites.withGroups(copy.sites.names));
+    return (host) => !newSites || newSites.has(host) || isStored(host);
   }
 
   /** The login's own check at the agent's host. */

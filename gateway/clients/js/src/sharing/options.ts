@@ -1,7 +1,9 @@
 // Checks arguments before anything is sent. A misspelled option would otherwise turn a protection off in silence.
 
 import { invalid } from '../errors.js';
+import type { Exchange } from './exchange.js';
 import { compile } from './patterns.js';
+import type { Purpose } from './protocol/requests.js';
 import { hostOf } from './states.js';
 import type { UseOptions } from './types.js';
 
@@ -72,6 +74,13 @@ export function checkUseOptions(options: UseOptions<never>): void {
   }
 }
 
+/** Decides which sites may join the stored ones. */
+export interface NewSites {
+  has(host: string): boolean;
+  /** Takes each request of the context. */
+  note(exchange: Exchange, purpose: Purpose): void;
+}
+
 /** What the options do not show once they have left Python. */
 export interface Traits {
   hasCheck: boolean;
@@ -82,6 +91,8 @@ export interface Traits {
   isExisting?: boolean;
   isTest?: boolean;
   isHosted?: boolean;
+  /** Without it, every site that changes is saved. */
+  newSites?: NewSites;
 }
 
 export type Settings = ReturnType<typeof settingsOf>;

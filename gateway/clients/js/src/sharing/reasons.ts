@@ -5,6 +5,7 @@ import { NotLoggedInError } from '../errors.js';
 import { PROGRAM } from '../program.js';
 import { loginCommand } from './explain.js';
 
+const MAX_NAMED_SITES = 10;
 const MAX_NAMED_ENTRIES = 5;
 
 export const REASONS = {
@@ -63,6 +64,12 @@ export function onlyStorage(entries: { kind: string; name: string }[]): string {
   const names = all.slice(0, MAX_NAMED_ENTRIES).join(', ') + (rest > 0 ? ` and ${rest} more` : '');
   return `This concerns only browser storage${names && ` (${names})`}. What the work did at the site still holds, ` +
     `so do not repeat it. ${ADVICE.keepAll}`;
+}
+
+/** The first of some sites, and the number of the others. */
+export function listed(sites: string[]): string {
+  const rest = sites.length - MAX_NAMED_SITES;
+  return sites.slice(0, MAX_NAMED_SITES).join(', ') + (rest > 0 ? ` and ${rest} more` : '');
 }
 
 /** The warning for a cookie that has turned out to work only once. */

@@ -106,8 +106,9 @@ export class Repairs {
       updates.restored(sites);
       return false;
     }
-    const state = await driver.read();
-    const saved = this.isWorking ? sites.filter((site) => this.#logins.wanted?.includes(site) ?? true) : [];
+    const state = await driver.read(has);
+    const isSaved = (site: string) => !copy.cleared.has(site) && (this.#logins.wanted?.includes(site) ?? true);
+    const saved = this.isWorking ? sites.filter(isSaved) : [];
     const lost = saved.map((site) => ({ site, entries: ownChanges(site, state, copy, tokens) }))
       .filter(({ entries }) => entries.length > 0);
     // The work has saved this login itself.

@@ -131,7 +131,9 @@ export class Rotations {
       updates: { copy, jar },
     } = this.#parts;
     const { origins } = copy.part(copy.base, holder);
-    if (!jar || isLate || origins.some(({ indexedDB }) => indexedDB?.length)) return driver.read();
+    if (!jar || isLate || origins.some(({ indexedDB }) => indexedDB?.length)) {
+      return driver.read(copy.within(copy.groupOf(holder)));
+    }
     const wanted = new Set([
       ...origins.map(({ origin }) => origin),
       request.headers.origin ?? new URL(request.url).origin,

@@ -1,15 +1,22 @@
 // Saves what the work has changed, on top of what other agents have saved meanwhile.
 
 import { debug } from '../debug.js';
+import { PSPError } from '../errors.js';
 import { besideOthers } from '../identity.js';
 import type { StorageState } from '../types.js';
-import { mayLoseLogin } from './credentials.js';
+import { credentialsOf, mayLoseLogin } from './credentials.js';
 import type { Held } from './lease.js';
 import { noteRedeemed } from './lessons.js';
 import type { Logins, Parts } from './logins.js';
+import type { WorkingCopy } from './protocol/copy.js';
 import { type Outcome, changedPlaces, merge } from './protocol/merge.js';
-import { onlyStorage } from './reasons.js';
-import { entriesOf, isEmpty, sitesIn, splice } from './states.js';
+import { listed, onlyStorage } from './reasons.js';
+import { type HostFilter, entriesOf, isEmpty, sitesIn, splice } from './states.js';
+
+/** Each makes a version, and must not push all earlier ones out of the history. */
+const MAX_SINGLE_SAVES = 8;
+/** The browser has carried out a client's command within this time. */
+const CLEARING_MS = 1_000;
 
 /** One site of each group that the work has changed and may save. */
 export function changedSites({ updates: { copy } }: Parts, logins: Logins, state: StorageState): string[] {
@@ -17,7 +24,9 @@ export function changedSites({ updates: { copy } }: Parts, logins: Logins, state
   // For a free name, only the server knows which hosts the wanted sites have.
   if (!copy.sites.body.id) return found.length > 0 ? (logins.wanted ?? found) : [];
   const firsts = new Set((logins.wanted ?? found).map((site) => copy.groupOf(site).sort()[0] ?? site));
-  return [...firsts].filter((site) => changedPlaces(copy.part(state, site), copy.part(copy.base, site)).length > 0);
+  const entries = new Map([...entriesOf(copy.base), ...entriesOf(state)]);
+  const hosts = [...new Set(changedPlaces(state, copy.base).flatMap((place) => entries.get(place)?.host ?? []))];
+  return [...firsts].filter((site) => hosts.some(copy.within(copy.groupOf(site))));
 }
 
 function warningOf(site: string, outcome: Outcome): string | undefined {
@@ -37,13 +46,68 @@ function warningOf(site: string, outcome: Outcome): string | undefined {
 /** How sure the caller is of the state. `unchecked` saves a logout, and `cautious` leaves it to a later save. */
 export type Trust = 'checked' | 'unchecked' | 'cautious';
 
+/** A state of the context, and its base as of the same moment. */
+interface Moment {
+  state: StorageState;
+  base: StorageState;
+}
+
+/** A state in which only some hosts differ from the base. */
+function only({ state, base }: Moment, has: HostFilter): Moment {
+  return { state: { ...state, ...splice(base, state, has) }, base };
+}
+
+/** Whether the cluster has refused a save for its size, or for the number of its sites. */
+function isTooMuch(error: unknown): error is PSPError {
+  return error instanceof PSPError && (error.status === 413 || (error.status === 400 && /sites/.test(error.message)));
+}
+
+/** The first sites are saved one by one: those with a sign-in, a stored login or credentials. The rest go together. */
+function batchesOf(sites: string[], state: StorageState, copy: WorkingCopy): string[][] {
+  const rankOf = (site: string) => {
+    const hasCredentials = credentialsOf(copy.part(state, site)).length > 0;
+    const signs = [copy.isIn(copy.signedIn, site), copy.has(site), hasCredentials, true];
+    return signs.indexOf(true);
+  };
+  const ranked = sites.map((site) => ({ site, rank: rankOf(site) })).sort((one, other) => one.rank - other.rank);
+  const ordered = ranked.map(({ site }) => site);
+  const singles = ordered.slice(0, MAX_SINGLE_SAVES).map((site) => [site]);
+  return sites.length > MAX_SINGLE_SAVES ? [...singles, ordered.slice(MAX_SINGLE_SAVES)] : singles;
+}
+
 /** Saves the context's changes, and returns the sites that `cautious` left out. The caller is in the agent's queue. */
 export async function saveChanges(parts: Parts, logins: Logins, trust: Trust): Promise<string[]> {
-  const { api, lock, turnLock, driver, settings, updates } = parts;
+  const { api, copy, driver, settings, updates } = parts;
+  const { savedHosts } = logins;
+  const begunMs = performance.now();
+  const read = await updates.alone(async () => ({ state: await driver.read(savedHosts), base: copy.base }));
+  copy.noteIntact(read.state, begunMs - CLEARING_MS);
+  const moment = only(read, savedHosts);
+  const changed = changedSites(parts, logins, moment.state);
+  if (changed.length === 0) return [];
+  try {
+    return await saveTogether(parts, logins, trust, moment);
+  } catch (error) {
+    // A browser that runs on must still be able to save later changes.
+    if (!isTooMuch(error) || (changed.length === 1 && !settings.isHosted)) throw error;
+  }
+  const skipped = [];
+  for (const sites of batchesOf(changed, moment.state, copy)) {
+    try {
+      skipped.push(
+        ...(await saveTogether(parts, logins, trust, only(moment, copy.within(copy.sites.withGroups(sites))))),
+      );
+    } catch (error) {
+      if (!isTooMuch(error)) throw error;
+      api.warn(`The changes to ${listed(sites)} were not saved. ${error.message}`);
+    }
+  }
+  return skipped;
+}
+
+async function saveTogether(parts: Parts, logins: Logins, trust: Trust, { state, base }: Moment): Promise<string[]> {
+  const { api, lock, turnLock, settings, updates } = parts;
   const { copy, cookies, tokens } = updates;
-  // The context and its base are compared as of one moment.
-  const [state, base] = await updates.alone(async () => [await driver.read(), copy.base] as const);
-  if (changedSites(parts, logins, state).length === 0) return [];
   let skipped: string[] = [];
   // They come last, because the user may turn a warning into an error.
   const warnings: string[] = [];

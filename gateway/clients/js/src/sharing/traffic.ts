@@ -45,6 +45,11 @@ export class Traffic implements Listener {
     return this.#runningAt(tab).findLast(({ isVisit }) => isVisit)?.url;
   }
 
+  /** The URLs of the documents that a context is loading. */
+  loading(context: Handle): string[] {
+    return this.#runningAt(context).filter(({ type }) => type === 'document').map(({ url }) => url);
+  }
+
   /** Waits until a context or tab runs no request, and a recorded one has not for `quietMs` since the call. */
   async rest(place: Handle, quietMs = 0): Promise<void> {
     const start = performance.now();

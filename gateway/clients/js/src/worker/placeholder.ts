@@ -2,5 +2,5 @@
 
 /** Fills in the placeholder `NAME`. */
 export function withName(text: string, name: string): string {
-  return text.replace(/(?<=psp-edge \w+ |Session ")NAME\b/g, name);
+  return text.replace(/(?<=psp-edge \w+ |Session ")NAME\b|(?<=")NAME(?=" at )/g, name);
 }

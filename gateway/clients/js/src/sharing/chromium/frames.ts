@@ -11,7 +11,8 @@ export const DEFAULT_CONTEXT = '';
 const MAX_FRAMES = 4_096;
 const ASK_TIMEOUT_MS = 2_000;
 
-interface Target {
+/** A tab, a frame in another process, or a worker. */
+export interface Target {
   targetId: string;
   type: string;
   url: string;
@@ -60,6 +61,13 @@ export class Frames {
     const shown = (await this.#targets()).filter(({ type, url }) => /^(page|iframe)$/.test(type) && /^http/.test(url));
     const contexts = await Promise.all(shown.map(({ targetId }) => this.contextOf(targetId)));
     return shown.filter((_, index) => contexts[index] === context).map(({ targetId }) => targetId);
+  }
+
+  /** The tabs of a context, and those of its workers that need no tab. */
+  async runningIn(context: string): Promise<Target[]> {
+    const [created, targets] = await Promise.all([this.#created(), this.#targets()]);
+    const contextOf = (target: Target) => created.find((id) => id === target.browserContextId) ?? DEFAULT_CONTEXT;
+    return targets.filter((it) => /^(page|(shared|service)_worker)$/.test(it.type) && contextOf(it) === context);
   }
 
   async #targets(): Promise<Target[]> {

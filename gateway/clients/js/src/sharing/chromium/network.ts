@@ -7,10 +7,11 @@ import { bounded, ignore } from '../../tabs.js';
 import type { Cookie } from '../../types.js';
 import type { Adapter, Cdp, SiteRequest } from '../adapter.js';
 import type { Exchange, Reply } from '../exchange.js';
+import type { OriginSource } from '../origins.js';
 import type { Jar } from '../updates.js';
 import { Frames } from './frames.js';
 import { sightOf } from './sight.js';
-import { storageIn } from './storage.js';
+import { shownIn, storageIn } from './storage.js';
 import { Tunnel } from './tunnel.js';
 
 /** Chromium reports `fetch` as XHR, and older ones do not. */
@@ -58,7 +59,9 @@ function overrides(request: SiteRequest, changed = request): object {
 }
 
 /** One context whose requests are held. */
-export interface Tap extends Jar {
+export interface Tap extends Jar, Pick<OriginSource, 'readShown'> {
+  /** The URLs of the workers that can run without a tab. */
+  workers(): Promise<string[]>;
   /** Holds all requests to these cookie domains, not only navigations and those of scripts. */
   widen(domains: string[]): Promise<void>;
   cancelled(url: string, body?: string): void;
@@ -132,6 +135,9 @@ export class Network {
       setCookies: async (cookies) =>
         void (await bounded(cdp.send('Storage.setCookies', { ...inContext, cookies: cookies.map(toChromium) }))),
       storage: async (origins) => storageIn(cdp, await frames.documentsOf(id), origins),
+      readShown: async (origins) => shownIn(cdp, await bounded(frames.runningIn(id)), origins),
+      workers: async () =>
+        (await bounded(frames.runningIn(id))).filter(({ type }) => type !== 'page').map(({ url }) => url),
       sight: (tab, moment) => sightOf(cdp, tab, moment),
       widen: (domains) => {
         member.domains = domains;

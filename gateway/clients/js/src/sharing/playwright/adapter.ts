@@ -6,10 +6,11 @@ import { invalid } from '../../errors.js';
 import { readIdentity } from '../../identity.js';
 import { rewrite } from '../../restore.js';
 import { mirror } from '../../session-storage.js';
-import { ask, bounded, ignore, isOwnTab, originOf, step, unload } from '../../tabs.js';
+import { ask, bounded, evaluateAt, ignore, isOwnTab, originOf, step, unload } from '../../tabs.js';
 import type { Identity, StorageState } from '../../types.js';
 import type { Adapter, Cdp, Engine, SiteChoice } from '../adapter.js';
 import type { Agent } from '../agent.js';
+import type { NewSites } from '../options.js';
 import { within } from '../states.js';
 import type { UseOptions } from '../types.js';
 import { Hooks } from './hooks.js';
@@ -22,9 +23,10 @@ type Options = UseOptions<Page, BrowserContextOptions>;
 /** A browser whose context for the work is made and closed by a test runner, or by the program. */
 export class Lent {
   /** Set by `use`, for an owner that keeps the context for a long time. */
-  agent?: Pick<Agent, 'adapter' | 'checkpoint' | 'closeTabs' | 'takeNewLogins'>;
+  agent?: Agent;
   /** A hosted browser starts whatever the login's health, and its tabs belong to independent agents. */
   isHosted = false;
+  newSites?: NewSites;
 
   constructor(
     readonly browser: Browser,
@@ -82,6 +84,8 @@ export class PlaywrightAdapter implements Adapter {
 
   read = (context: BrowserContext) => readStorage({ context }, [], this.timeoutMs);
   readIdentity = (context: BrowserContext) => readIdentity(context, this.timeoutMs);
+  evaluateAt = (context: BrowserContext, urls: string[], expression: string) =>
+    step('read the login', this.timeoutMs, evaluateAt(context, urls, expression));
   askFrames = askFrames;
   tabsOf = (context: BrowserContext) => Promise.resolve(context.pages());
   urlsOf = (page: Page) => Promise.resolve([page, ...page.frames()].map((it) => it.url()));
@@ -133,6 +137,13 @@ export class PlaywrightAdapter implements Adapter {
     const close = context.close.bind(context);
     hooks.replace(context, 'addCookies', (cookies) => engine.changeCookies(() => add(cookies)));
     hooks.replace(context, 'clearCookies', (filter) => engine.changeCookies(() => clear(filter)));
+    if (typeof context.setStorageState === 'function') {
+      const replace = context.setStorageState.bind(context);
+      hooks.replace(context, 'setStorageState', (state) => {
+        engine.replacing();
+        return replace(state);
+      });
+    }
     hooks.replace(context, 'close', async (options) => ((await engine.closing()) ? close(options) : undefined));
     this.unguard = (only = context) => only === context && (context.close = close);
     hooks.on(context, 'requestfailed', (request: Request) =>
@@ -144,7 +155,8 @@ export class PlaywrightAdapter implements Adapter {
   }
 
   write(context: BrowserContext, state: StorageState, only?: SiteChoice): Promise<void> {
-    return rewrite(context, state, only ? within(only.sites, only.known) : () => true, this.timeoutMs);
+    const has = only ? within(only.sites, only.known) : () => true;
+    return rewrite(context, state, has, this.timeoutMs, only?.origins);
   }
 
   goto(page: Page, url: string, mayFail: boolean): Promise<number | undefined> {

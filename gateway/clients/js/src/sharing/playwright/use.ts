@@ -68,6 +68,7 @@ export async function use(sharing: Sharing, call: Use): Promise<unknown> {
     isTest: test !== undefined,
     isExisting: isContext(browser),
     isHosted: browser instanceof Lent && browser.isHosted,
+    newSites: browser instanceof Lent ? browser.newSites : undefined,
   };
   const settings = settingsOf(options, { hasCheck: Boolean(check), hasLogin: Boolean(login), ...traits });
   const target = isContext(browser) ? claim(browser) : (browser as Browser);

@@ -5,10 +5,11 @@
 
 import type { StorageState } from '../../types.js';
 import { NO_VERSION, Sites, type Snapshot } from '../api.js';
-import { keepsLogin } from '../credentials.js';
+import { credentialsOf, keepsLogin } from '../credentials.js';
 import {
   EMPTY_STATE,
   type Entries,
+  type Entry,
   type HostFilter,
   differingPlaces,
   entriesOf,
@@ -17,6 +18,7 @@ import {
   partOf,
   siteOf,
   splice,
+  supersedes,
   withEntries,
   within,
 } from '../states.js';
@@ -58,6 +60,8 @@ export class WorkingCopy {
   readonly doubted = new Set<string>();
   /** Sites whose last page has met an outage, or was at a host that the login is not for. They count as `doubtful`. */
   readonly excused = new Set<string>();
+  /** Sites whose credentials a client has removed, with the time of that. Only the site can end their login. */
+  readonly cleared = new Map<string, number>();
   /** Set while a test runs. Only what the site does to the stored credentials is then a rotation. */
   isIsolated = false;
   /** The sites that the context gets, if not all. A test's trace records whatever its context has. */
@@ -121,7 +125,7 @@ export class WorkingCopy {
   }
 
   /** Whether a set has a site of this one's group. */
-  isIn(set: Set<string>, site: string): boolean {
+  isIn(set: Set<string> | Map<string, unknown>, site: string): boolean {
     return set.size > 0 && this.groupOf(site).some((member) => set.has(member));
   }
 
@@ -129,6 +133,33 @@ export class WorkingCopy {
   noteSignIn(sites: string[], isSilent: boolean): void {
     const set = isSilent && this.signedIn.size === 0 ? this.granted : this.signedIn;
     for (const site of sites) set.add(site);
+  }
+
+  /** Notes that a client removes some entries, and returns whether a login may be among them. */
+  noteCleared(isRemoved: (entry: Entry) => boolean, nowMs: number): boolean {
+    const removed = [...entriesOf(this.base).values()].filter(isRemoved);
+    const places = removed.map(({ place }) => place);
+    const rest = withEntries(this.base, new Map(), places);
+    const sites = [...new Set(removed.map(({ host }) => this.siteOf(host)))].filter((site) => {
+      const given = this.part(this.base, site);
+      return credentialsOf(given).length === 0 || !keepsLogin(given, this.part(rest, site));
+    });
+    for (const site of sites) {
+      this.cleared.set(site, nowMs);
+      this.own.add(site);
+      this.signedIn.delete(site);
+    }
+    return sites.length > 0;
+  }
+
+  /** Follows the sites again that were cleared before a time, and whose login a later state has all the same. */
+  noteIntact(state: StorageState, beforeMs: number): void {
+    for (const [site, clearedMs] of this.cleared) {
+      const given = this.part(this.base, site);
+      const present = this.part(state, site);
+      if (clearedMs >= beforeMs || !keepsLogin(given, present) || !supersedes(present, given)) continue;
+      for (const set of [this.cleared, this.own, this.signedIn]) set.delete(site);
+    }
   }
 
   /** Whether the context may be logged out although the stored login works. Without a site, it asks about any. */
@@ -178,7 +209,7 @@ export class WorkingCopy {
   /** Notes that the context has these sites as they are stored, or all. */
   restored(only?: string[]): void {
     const [state, { version, sites }] = [this.given, this.stored];
-    const sets = [this.superseded, this.own, this.signedIn, this.granted, this.doubtful, this.overtaken];
+    const sets = [this.superseded, this.own, this.signedIn, this.granted, this.doubtful, this.overtaken, this.cleared];
     if (!only) for (const set of [...sets, this.shown, this.#followed]) set.clear();
     for (const site of only ?? sites.names) {
       for (const set of sets) set.delete(site);

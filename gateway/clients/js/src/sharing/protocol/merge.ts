@@ -131,6 +131,7 @@ function endingOf(site: string, { ours, base, theirs }: Sides<StorageState>, cir
     continuesLogin: continuesLogin(ours),
     isStale: isOwn ? !continuesLogin(base) : !keepsLogin(theirs, base) || copy.isIn(copy.overtaken, site),
     isExcused: copy.isIn(copy.doubtful, site) || copy.isIn(copy.excused, site),
+    isCleared: copy.isIn(copy.cleared, site),
     hasEnded: copy.isIn(copy.ended, site),
     isDoubted: copy.isIn(copy.doubted, site),
     mayLoseLogin: mayLoseLogin(base, ours),

@@ -20,6 +20,8 @@ export interface Ending {
   isStale: boolean;
   /** A refresh or the last page has failed for a reason that says nothing about the login. */
   isExcused: boolean;
+  /** A client has removed credentials itself. */
+  isCleared: boolean;
   /** The site has logged the context out. */
   hasEnded: boolean;
   /** A page has a sign of a logout, and the login's own page has not refuted it. */
@@ -60,6 +62,7 @@ export function isNewLogin(ending: Ending): boolean {
 export function saveKindOf(ending: Ending): SaveKind {
   const mayContinue = ending.isIncidental || ending.hasSameLogin || ending.isExclusive;
   if (ending.isSuperseded && !mayContinue) return 'superseded';
+  if (ending.isCleared && (ending.losesLogin || !ending.hasSignedIn)) return 'doubtful';
   if (!ending.isChecked && (ending.isStale || ending.isExcused) && ending.mayLoseLogin) return 'doubtful';
   if (!ending.isChecked && ending.losesLogin) return 'logout';
   if (ending.hasEnded) return 'guest';

@@ -1,9 +1,10 @@
 // Notes what a site's responses say about a login, at each host that the work visits. It has no I/O.
 
 import type { SiteRequest, SiteResponse } from '../adapter.js';
+import { isOpaque } from '../credentials.js';
 import type { Cause } from '../explain.js';
 import { addedHeaders, isChallenge, missingHeaders } from '../gates.js';
-import { withoutSecrets } from '../pages.js';
+import { isSamePage, withoutSecrets } from '../pages.js';
 import { redacted } from '../reasons.js';
 import { hostOf } from '../states.js';
 import type { WorkingCopy } from './copy.js';
@@ -33,6 +34,10 @@ export interface Visit {
   /** The generation whose refresh token the site has refused. */
   refusedGeneration?: number;
   userChange?: UserChange;
+  /** The last page that the site has refused. */
+  refusedPage?: string;
+  /** Whether it has since served that page, or has accepted a token after a sign-in. */
+  hasRecovered?: boolean;
   /** That of its last verdict. */
   cause?: Cause;
 }
@@ -57,6 +62,13 @@ export function userChangeAfter(earlier: UserChange | undefined, purpose: Purpos
   if (earlier === 'work' || earlier === 'reaction') return earlier;
   if (!purpose.signsOut) return 'named';
   return isRefused ? 'reaction' : 'work';
+}
+
+/** Whether a request that the site has served shows a login where there was none. */
+function showsRecovery({ refusedPage, userChange }: Visit, { request: { url, headers }, tab }: Seen): boolean {
+  if (tab) return isSamePage(url, refusedPage);
+  const token = headers.authorization?.split(' ').at(-1) ?? '';
+  return userChange !== undefined && isOpaque(token) && !/graphql|gql/i.test(url);
 }
 
 /** The visits of one context. */
@@ -96,6 +108,7 @@ export class Witness {
       if (reply.status < 300) {
         // GraphQL reports its errors with status 200.
         load.isAccepted ||= credential === 'token' && !/graphql|gql/i.test(url);
+        visit.hasRecovered ||= showsRecovery(visit, seen);
         if (!tab && load.refusal?.url === url) load.refusal = undefined;
         if (tab && request.method === 'GET')
           this.#noteServed(visit, hostOf(url) === visit.host ? request.url : load.url, tab);
@@ -104,6 +117,8 @@ export class Witness {
       } else if ((credential ?? tab) && (reply.status === 401 || leadsToSignIn(reply))) {
         const cause = reply.status === 401 ? 'unauthorized' : 'sign_in_page';
         load.refusal ??= { cause, url, credential, isOfPage: tab !== undefined };
+        visit.hasRecovered = false;
+        if (tab && !isSignInPage(url)) visit.refusedPage = request.url;
       }
     };
   }
@@ -121,6 +136,7 @@ export class Witness {
   changingUser(request: SiteRequest, purpose: Purpose): void {
     const visit = this.#visitOf(request);
     if (!visit) return;
+    visit.hasRecovered = false;
     const earlier = this.isWorksOwn(visit.site, visit) ? 'work' : visit.userChange;
     visit.userChange = userChangeAfter(earlier, purpose, visit.last.refusal !== undefined);
   }
@@ -129,6 +145,7 @@ export class Witness {
   isWorksOwn(site: string, visit?: Visit): boolean {
     const copy = this.#copy;
     const mayBeOwn = (visit?.userChange ?? 'work') === 'work';
+    if (copy.isIn(copy.cleared, site)) return true;
     return mayBeOwn && (copy.isIn(copy.own, site) || copy.isIn(copy.signedIn, site));
   }
 

@@ -4,15 +4,19 @@ import { KeptLogin } from '../../cli/kept-login.js';
 import { aborted, unlessCancelled } from '../../cli/signals.js';
 import { PSP } from '../../client.js';
 import { Queue } from '../../sharing/queue.js';
+import { isEmpty } from '../../sharing/states.js';
 import { type Call, HttpError } from '../http.js';
 import { watchDialogs } from '../view/index.js';
+import { Attendance } from './attendance.js';
 import { Groups } from './groups.js';
 import type { Launcher } from './launcher.js';
+import { LoginSites } from './login-sites.js';
 import { type GivenOptions, identityIn } from './options.js';
 import { leasedSession, notify } from './outside.js';
 import { Saving } from './saving.js';
 import type { Service } from './service.js';
-import { Warnings } from './warnings.js';
+import { Visits } from './visits.js';
+import { Warnings, throwNamed } from './warnings.js';
 
 /** Keeps a notice within the worker's line limit, even if JSON escapes every character. */
 const MAX_WARNING_CHARACTERS = 600;
@@ -31,6 +35,7 @@ function coalesced<T>(task: () => Promise<T>): () => Promise<T> {
 /** Keeps the login in a browser that agents share. */
 export class Agents implements Service {
   #groups?: Groups;
+  #saving?: Saving;
 
   constructor(
     private readonly launcher: Launcher,
@@ -40,13 +45,28 @@ export class Agents implements Service {
 
   async handle(call: Call): Promise<object | void> {
     if (!this.#groups) throw new HttpError(502, 'The browser has not started.');
-    return this.#groups.handle(call);
+    return this.#groups.handle(call).catch(throwNamed);
   }
 
   async run(signal: AbortSignal): Promise<void> {
+    await this.#keep(signal).catch(throwNamed);
+    for (const text of (await this.#saving?.warnings(this.#groups?.openedAt ?? 0)) ?? []) {
+      notify({ type: 'warning', text: text.slice(0, MAX_WARNING_CHARACTERS) });
+    }
+  }
+
+  isAwaited(isDraining: boolean): boolean {
+    return !isDraining && Boolean(this.#groups?.count);
+  }
+
+  async #keep(signal: AbortSignal): Promise<void> {
     const warnings = new Warnings();
+    const sites = new LoginSites();
+    const attendance = new Attendance();
     const psp = new PSP({ onWarning: (warning) => warnings.add(warning) });
-    const login = await unlessCancelled(KeptLogin.hosted(psp, leasedSession()), signal);
+    const loading = KeptLogin.hosted(psp, leasedSession(), { newSites: sites, attendance });
+    const login = await unlessCancelled(loading, signal);
+    if (isEmpty(login.snapshot.state)) sites.addAll();
     const identity = { ...login.identity, ...identityIn(this.options) };
     const launched = await unlessCancelled(this.launcher.forAgents(identity), signal);
     watchDialogs(launched.context);
@@ -55,18 +75,12 @@ export class Agents implements Service {
       if (targetId === launched.anchorTab) void launched.browser.close();
     });
     await login.run(launched, signal, async (keeper) => {
-      const saving = new Saving({ ...keeper, save: coalesced(keeper.save) }, warnings);
-      this.#groups = new Groups(launched, saving, this.onExpiry);
+      const visits = await Visits.watch(launched);
+      this.#saving = new Saving({ ...keeper, save: coalesced(keeper.save) }, { sites, visits, warnings });
+      this.#groups = new Groups(launched, this.#saving, attendance, this.onExpiry);
       await this.#groups.browser.downloads.enable();
       notify({ type: 'ready', identity });
       await aborted(signal);
     });
-    for (const text of warnings.since(this.#groups?.openedAt ?? 0)) {
-      notify({ type: 'warning', text: text.slice(0, MAX_WARNING_CHARACTERS) });
-    }
-  }
-
-  isAwaited(isDraining: boolean): boolean {
-    return !isDraining && Boolean(this.#groups?.count);
   }
 }

@@ -7,6 +7,7 @@ import { ignore } from '../../tabs.js';
 import { type Call, HttpError, readJson } from '../http.js';
 import { ALL_TABS, LAST_GROUP_STATUS, MAX_GROUPS } from '../messages.js';
 import { serveView } from '../view/index.js';
+import { type Attendance, Inactivity } from './attendance.js';
 import { IdleTimer, accept } from './clients.js';
 import { Downloads } from './downloads.js';
 import { serveFiles } from './files.js';
@@ -35,6 +36,7 @@ export class Groups {
   constructor(
     launched: Launched,
     private readonly saving: Saving,
+    private readonly attendance: Attendance,
     private readonly onExpiry: () => void,
   ) {
     const { address, session } = launched;
@@ -81,7 +83,7 @@ export class Groups {
     this.#isEnding = this.count === 1;
     if (this.#isEnding) throw new HttpError(LAST_GROUP_STATUS, 'The last group ends the browser.');
     const unsaved = await this.#close(id);
-    return { warnings: this.saving.warningsAtClose(entry.group.openedAt, unsaved) };
+    return { warnings: await this.saving.warnings(entry.group.openedAt, unsaved) };
   }
 
   get #all(): Group[] {
@@ -100,7 +102,7 @@ export class Groups {
   async #serve(route: string, call: Call, group?: Group): Promise<object | void> {
     const { launched, keeper } = this.browser;
     if (route === '/cdp' && group) {
-      await group.serveCdp(call);
+      await this.#serveCdp(call, group);
       return void (await keeper.save().catch(warnOfUnsaved));
     }
     if (route === '/view') {
@@ -109,7 +111,12 @@ export class Groups {
     }
     if (/^\/(down|up)loads\b/.test(route)) return serveFiles(this.browser, route, call, group);
     if (route !== '/capture') throw new HttpError(400, 'This browser has no such route.');
-    return this.saving.capture(await readJson(call.request));
+    return this.saving.capture(await readJson(call.request), group);
+  }
+
+  #serveCdp(call: Call, group: Group): Promise<void> {
+    this.saving.watch(group, call);
+    return group.serveCdp(call);
   }
 
   async #open(id: string, given: GivenOptions): Promise<object> {
@@ -127,7 +134,7 @@ export class Groups {
   async #serveOnce(call: Call): Promise<void> {
     const id = randomBytes(8).toString('hex');
     const { group, idle } = this.#add(id, groupOptionsOf(members(String(call.request.headers['psp-options']))));
-    await idle.during(group.serveCdp(call)).finally(() => this.#close(id).catch(warnOfUnsaved));
+    await idle.during(this.#serveCdp(call, group)).finally(() => this.#close(id).catch(warnOfUnsaved));
   }
 
   #add(id: string, options: GroupOptions): Entry {
@@ -135,7 +142,12 @@ export class Groups {
       throw new HttpError(429, `This login's browser already has ${MAX_GROUPS} agents. Close those that are done.`);
     }
     const idle = new IdleTimer(GROUP_IDLE_MS, () => void this.#close(id).catch(warnOfUnsaved).then(this.onExpiry));
-    const inactivity = new IdleTimer(options.idleMs, () => void this.#closeInactive(id, options.idleMs));
+    if (options.allSites) this.saving.includeAllSites();
+    const inactivity = new Inactivity(
+      this.attendance,
+      options.idleMs,
+      () => void this.#closeInactive(id, options.idleMs),
+    );
     for (const request of this.#forAll) void inactivity.during(request);
     const entry = { group: new Group(this.browser, inactivity), idle };
     notify({ type: 'groups', groups: [...this.#entries.set(id, entry).keys()] });
@@ -154,7 +166,8 @@ export class Groups {
     const entry = this.#entries.get(id);
     this.#entries.delete(id);
     notify({ type: 'groups', groups: [...this.#entries.keys()] });
-    entry?.idle.restart(Infinity);
-    return entry?.group.close(reason) ?? [];
+    if (!entry) return [];
+    entry.idle.restart(Infinity);
+    return entry.group.close(reason).finally(() => this.saving.release(entry.group));
   }
 }

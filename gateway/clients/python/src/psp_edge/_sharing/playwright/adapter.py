@@ -11,7 +11,7 @@ from ..._errors import PSPError
 from ..._identity import Identity, context_options, read_identity
 from ..._restore import rewrite
 from ..._session_storage import mirror
-from ..._tabs import ask, attempt, check_tabs, done, origins_of, own_tabs, unload
+from ..._tabs import ask, attempt, check_tabs, done, new_page, origins_of, own_tabs, serve_empty, unload, visit_empty
 from ..._types import State
 from ..block import Block
 from ..options import UseOptions
@@ -149,6 +149,8 @@ class PlaywrightAdapter:
             raise PSPError("`new_context` has made contexts in several browsers: give `use` one of them.")
         for name in ("add_cookies", "clear_cookies"):
             self._hooks.replace(context, name, self._announced(getattr(context, name)))
+        if hasattr(context, "set_storage_state"):
+            self._hooks.replace(context, "set_storage_state", self._replacing(context.set_storage_state))
         self._hooks.replace(context, "close", self._closing(context))
         self._hooks.on(context, "requestfailed", self._note_failure)
         self._hooks.on(context, "page", self._delay_close)
@@ -159,11 +161,23 @@ class PlaywrightAdapter:
 
     async def _write(self, context: int, state: State, only: dict[str, list[str]] | None = None) -> None:
         has: HostFilter = within(only["sites"], only["known"]) if only else lambda _host: True
-        await rewrite(self.objects[context], state, has)
+        await rewrite(self.objects[context], state, has, only.get("origins") if only else None)
 
     async def _read(self, context: int) -> object:
         read = await read_storage(Target(self.objects[context]), [])
         return {"state": read.state, "warnings": read.warnings}
+
+    async def _evaluate_at(self, context: int, urls: list[str], expression: str) -> list[str | None]:
+        values: list[str | None] = [None] * len(urls)
+        async with new_page(self.objects[context]) as page:
+            with suppress(Exception):
+                await serve_empty(page)
+                for index, url in enumerate(urls):
+                    await visit_empty(page, url)
+                    values[index] = await done(page.evaluate(expression))
+        if page.video:
+            await attempt(page.video.delete)
+        return values
 
     async def _read_identity(self, context: int) -> Identity | None:
         identity = await read_identity(self.objects[context])
@@ -239,6 +253,15 @@ class PlaywrightAdapter:
                 await done(close(**options))
 
         return self._runtime.expose(read_and_close)
+
+    def _replacing(self, replace: Callable[..., object]) -> Callable[..., object]:
+        """The engine sees no request when Playwright writes to the origins."""
+
+        def announce(*arguments: object, **options: object) -> object:
+            self._tell("replacing")
+            return replace(*arguments, **options)
+
+        return announce
 
     def _announced(self, change: Callable[..., object]) -> Callable[..., Any]:
         """The engine must not take the work's own change of cookies for a rotation."""
