@@ -9,7 +9,8 @@ import { chromium } from ${resolved('playwright')};
 const browser = await chromium.connectOverCDP(process.env.PSP_CDP_URL, ${options});
 const [page] = browser.contexts()[0].pages();
 await page.goto(process.argv[1]);
-await page.setInputFiles('input', 'invoice.bin');
+// Without isLocal, the page decodes the file byte by byte, as slowly as in a local browser. The test has a limit.
+await page.setInputFiles('input', 'invoice.bin', { timeout: 0 });
 await page.getByText('Received').waitFor();
 const [download] = await Promise.all([page.waitForEvent('download'), page.click('a')]);
 await download.saveAs('saved/report.bin');
