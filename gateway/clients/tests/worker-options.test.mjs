@@ -111,6 +111,7 @@ test('a running command and a viewer are activity, and the frames that a page ma
   assert.deepEqual(await groupsOf(name), [watched.id, working.id]);
 
   const ended = once(context.browser(), 'disconnected');
+  await page.route('**/ad', (route) => route.abort());
   await page.evaluate(`setInterval(() => (document.body.innerHTML = '<iframe src=/ad></iframe>'), 1000)`);
   await ended;
   viewer.close();

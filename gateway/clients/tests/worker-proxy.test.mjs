@@ -111,6 +111,7 @@ test('a proxy that does not work is an error that names the cause, and starts no
   await fails(socks.proxy.server.replace('socks5', 'http'), /Cannot use the login's proxy/);
   await fails(http.proxy.server.replace('127.0.0.1', '127.0.0.2'), /--allow does not admit it/);
   await fails(`proxy.example:8080:ada:${password}`, /The proxy is invalid/);
+  await fails('', /pass a URL or an object with `server`/);
   http.stop();
   await fails(http.proxy, /ECONNREFUSED|ECONNRESET/);
   await assert.rejects(hosting.psp.runCheck(name), /Cannot use the login's proxy/);

@@ -103,7 +103,13 @@ pub(crate) async fn browser<'a>(
 }
 
 /// Ends those browsers of a session that do not use its proxy. Each saves first.
-pub(crate) async fn follow_proxy(app: &App, key: SessionKey) -> Result<(), ApiError> {
+///
+/// It may meet a lease before its own gateway has offered it, so it takes the `options` of `connect` too.
+pub(crate) async fn follow_proxy(
+    app: &App,
+    key: SessionKey,
+    options: &Value,
+) -> Result<(), ApiError> {
     if !has_pool(app).await {
         return Ok(());
     }
@@ -111,7 +117,7 @@ pub(crate) async fn follow_proxy(app: &App, key: SessionKey) -> Result<(), ApiEr
     let offer = Offer {
         key,
         proxy,
-        options: &Value::Null,
+        options,
     };
     for lease in leases {
         let remote = Remote { app, lease };
@@ -158,7 +164,16 @@ impl Offer<'_> {
         });
         let response = exchange(pipe, remote.request(Method::PUT, ""), &body).await?;
         match response.status() {
-            StatusCode::OK => Ok(self.proxy.is_none() || read::<Taken>(response).await?.proxies),
+            StatusCode::OK if self.proxy.is_none() => Ok(true),
+            StatusCode::OK => {
+                let Taken { proxies } = read(response).await?;
+                if !proxies {
+                    // An older worker would go on without the proxy until its next renewal.
+                    let end = remote.request(Method::DELETE, "/groups/0000000000000000");
+                    drop(remote.send(end, &Value::Null).await);
+                }
+                Ok(proxies)
+            }
             StatusCode::UNPROCESSABLE_ENTITY => {
                 release(remote, self.key).await?;
                 Err(refusal(response).await)

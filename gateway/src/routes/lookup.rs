@@ -251,7 +251,9 @@ mod tests {
         for row in ROUTES {
             let posts = ["/clean", "/erase", "/undelete", "/rollback"];
             let sharing = ["/lock", "/sites", "/health", "/refresh"];
+            let may_create = ["/connect", "/login-browser"];
             let takes_name = row.path == "/api/v2/sessions/{id}"
+                || may_create.iter().any(|end| row.path.ends_with(end))
                 || row.handler.takes_connect()
                 || sharing.iter().any(|end| row.path.ends_with(end))
                 || row.method == Method::POST && posts.iter().any(|end| row.path.ends_with(end));

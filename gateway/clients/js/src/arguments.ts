@@ -11,7 +11,8 @@ export const KINDS = {
   'a string or a list of strings': (value: unknown) => [value].flat().every((it) => typeof it === 'string'),
   'a Date or a string': (value: unknown) => typeof value === 'string' || typeOf(value) === 'Date',
   'an object': (value: unknown) => typeOf(value) === 'Object',
-  'a URL or an object': (value: unknown) => typeof value === 'string' || typeOf(value) === 'Object',
+  'a URL or an object with `server`': (value: unknown) =>
+    typeof value === 'string' ? value.trim() !== '' : typeOf(value) === 'Object' && 'server' in Object(value),
   'an AbortSignal': (value: unknown) => typeOf(value) === 'AbortSignal',
 };
 const FORMATS = ['playwright', 'puppeteer', 'selenium', 'cdp', 'netscape', 'cookie-header', 'psp'];
@@ -37,8 +38,8 @@ export const OPTIONS = {
   createKey: { role: ['reader', 'member'], expiresInSeconds: 'a number' },
   cookieJar: { create: 'true or false' },
   connect: {
-    url: 'a string', create: 'true or false', proxy: 'a URL or an object', viewport: 'an object', locale: 'a string',
-    timezoneId: 'a string', idleSeconds: 'a number', allSites: 'true or false',
+    url: 'a string', create: 'true or false', proxy: 'a URL or an object with `server`', viewport: 'an object',
+    locale: 'a string', timezoneId: 'a string', idleSeconds: 'a number', allSites: 'true or false',
   },
   capture: { allSites: 'true or false' },
   changes: { since: 'a string' },

@@ -153,7 +153,7 @@ export function getProxy(transport: Transport, name: string): Promise<StoredProx
 }
 
 export function setProxy(transport: Transport, name: string, proxy: ProxyOptions | string | null) {
-  if (proxy !== null && !KINDS['a URL or an object'](proxy)) {
+  if (proxy !== null && !KINDS['a URL or an object with `server`'](proxy)) {
     throw invalid('The second argument of `setProxy` must be a URL, { server, username, password }, or null for none.');
   }
   const body = typeof proxy === 'string' ? { server: proxy } : proxy;

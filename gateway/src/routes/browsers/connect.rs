@@ -103,7 +103,7 @@ pub(crate) async fn connect(mut call: Call) -> Result<Response, ApiError> {
     let key = used_session(&call).await?;
     let origin = origin(&call, "ws")?;
     if wishes.proxy.is_some() {
-        proxy::store(&call, wishes.proxy).await?;
+        proxy::store(&call, wishes.proxy, &wishes.options).await?;
     }
     let (group, opened) = waiting(&call, async {
         let group = Group {

@@ -18,12 +18,12 @@ use crate::routes::sessions::RESULT_GRACE;
 
 const EMPTY_LOGIN: &[u8] = br#"{"cookies":[],"origins":[]}"#;
 
-/// Resolves the name in the path. If it `may_create`, a name without a live session first gets one.
+/// Resolves the name in the path. If it `may_create`, a name without a session first gets one.
 pub(super) async fn resolve(call: &Call, may_create: bool) -> Result<(), ApiError> {
     if let Some(name) = call.name().filter(|_| may_create)
         && call.wait_for_regions(is_free(call, name)).await?
     {
-        // A refused browser must leave no session behind.
+        // A tenant that can have no browser gets no session to pay for.
         check_pool(call).await?;
         paying_tenant(&call.app, call.caller.tenant)?;
         Box::pin(create(call, name.clone())).await?;
@@ -39,9 +39,7 @@ async fn is_free(call: &Call, name: &SessionName) -> Result<bool, ApiError> {
         check_session(&call.app, key, call.caller.access.scope.clone()).await
     });
     match found.await {
-        Err(error) if matches!(error.code(), Code::SessionNotFound | Code::SessionExpired) => {
-            Ok(true)
-        }
+        Err(error) if error.code() == Code::SessionNotFound => Ok(true),
         other => other.map(|()| false),
     }
 }

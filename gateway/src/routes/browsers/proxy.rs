@@ -5,6 +5,7 @@ use axum::response::Response;
 use document::sharing::Proxy;
 use interface::ShareOp;
 use model::id::SessionKey;
+use serde_json::Value;
 
 use super::target::{input, waiting};
 use crate::browsers::{proxy, start};
@@ -19,10 +20,14 @@ async fn respond(call: &Call, proxy: Option<Proxy>) -> Result<Response, ApiError
 }
 
 /// Stores the proxy of the session in the path. Its browsers that take another way save and end.
-pub(super) async fn store(call: &Call, proxy: Option<Proxy>) -> Result<(), ApiError> {
+pub(super) async fn store(
+    call: &Call,
+    proxy: Option<Proxy>,
+    options: &Value,
+) -> Result<(), ApiError> {
     let reply = carry_out(call, ShareOp::SetProxy(proxy)).await?;
     let key = SessionKey::new(call.caller.tenant, reply.session);
-    waiting(call, start::follow_proxy(&call.app, key)).await
+    waiting(call, start::follow_proxy(&call.app, key, options)).await
 }
 
 pub(crate) async fn show(call: Call) -> Result<Response, ApiError> {
@@ -32,11 +37,11 @@ pub(crate) async fn show(call: Call) -> Result<Response, ApiError> {
 
 pub(crate) async fn set(mut call: Call) -> Result<Response, ApiError> {
     let proxy = proxy::parse(input(&mut call).await?)?;
-    store(&call, Some(proxy.clone())).await?;
+    store(&call, Some(proxy.clone()), &Value::Null).await?;
     respond(&call, Some(proxy)).await
 }
 
 pub(crate) async fn remove(call: Call) -> Result<Response, ApiError> {
-    store(&call, None).await?;
+    store(&call, None, &Value::Null).await?;
     respond(&call, None).await
 }

@@ -10,8 +10,11 @@ const MAX_PARSED_BYTES = 2 ** 20;
 /** A client with more unanswered commands is busy with the earlier ones. */
 const MAX_RUNNING = 1_024;
 /** What libraries send by themselves: for each frame or worker that a page makes, for its requests, or as a ping. */
-const HOUSEKEEPING =
-  /\.(enable|disable|(set|add|continue|release|detach)\w+|runIf\w+|createIsolatedWorld|get(FrameTree|Version))$/;
+const HOUSEKEEPING = [
+  /\.(enable|disable|(set|add|release|detach)\w+|runIfWaitingForDebugger|createIsolatedWorld|getFrameTree)$/,
+  /^Fetch\./,
+  /\.(getVersion|screencastFrameAck)$/,
+];
 const RESPONSE = /^\{"id":(-?\d+),/;
 const DETACHED = '{"method":"Target.detachedFromTarget"';
 /** Chromium ends each message of a session with its id. */
@@ -30,7 +33,8 @@ export function watchCommands(client: WebSocket, browser: WebSocket, timer: Idle
     if (data.length > MAX_PARSED_BYTES) return timer.restart();
     const { id, sessionId = '', method = '' } = members(String(data)) as Message;
     const key = `${sessionId} ${id}`;
-    if (HOUSEKEEPING.test(method) || running.has(key) || running.size >= MAX_RUNNING) return;
+    if (HOUSEKEEPING.some((pattern) => pattern.test(method))) return;
+    if (running.has(key) || running.size >= MAX_RUNNING) return;
     void timer.during(new Promise<void>((resolve) => running.set(key, resolve)));
   });
 
