@@ -7,7 +7,7 @@ import { after, before, test } from 'node:test';
 import { RARE, until } from '../program/commands.mjs';
 import { Cdp } from './cdp.mjs';
 import { ScriptedWorker } from './scripted-worker.mjs';
-import { Caller, startService, through } from './service.mjs';
+import { Caller, leaseOf, startService, through } from './service.mjs';
 
 const REFUSED = /\b40[134]\b/;
 let service, node, worker;
@@ -144,6 +144,7 @@ test('a worker of release 0.11.0 gets no login that has a proxy, and loses one t
       assert.match(`${status} ${text}`, /^501 .*workers are too old/);
     }
   }
+  assert.ok(worker.leases.get(leaseOf(connection)).hasEnded);
   assert.deepEqual([worker.leases.size, await worker.report(connection, 1)], [leases, 404]);
   await tenant.ok('DELETE sessions/@bank/proxy');
   assert.match((await tenant.connect('bank', { locale: 'de-CH' })).warnings[0], /too old for .*`locale`/);
