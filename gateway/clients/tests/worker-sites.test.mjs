@@ -195,6 +195,19 @@ test('the last save keeps a cleared login, and takes a new login or a logout at 
   assert.doesNotMatch(warnings, /NAME/);
 });
 
+test("a client's script can give a site its token, and cannot take the stored one", RARE, async (t) => {
+  const origins = [{ origin: web.at(SHOP), localStorage: [{ name: 'access_token', value: randomUUID() }] }];
+  const name = await hosting.store({ cookies: [], origins });
+  const { context, page, path } = await hosting.connect(t, name, web.at(SHOP, '/article'));
+  await page.evaluate(() => globalThis.localStorage.clear());
+  await context.addInitScript(() => globalThis.localStorage.setItem('user', 'ada'));
+  await page.goto(web.at('app.test', '/article'));
+  await close(path);
+  const stored = JSON.stringify(await hosting.psp.load(name));
+  assert.ok(stored.includes(origins[0].localStorage[0].value));
+  assert.deepEqual(await storedSites(name), ['app.test', SHOP]);
+});
+
 test('a response over plain HTTP names the login', RARE, async (t) => {
   const name = await hosting.store(web.login(SHOP));
   web.sessions.clear();
