@@ -12,6 +12,7 @@ import { Client } from '@modelcontextprotocol/sdk/client/index.js';
 import { StdioClientTransport } from '@modelcontextprotocol/sdk/client/stdio.js';
 import { chromium } from 'playwright';
 import puppeteer from 'puppeteer-core';
+import { PSP } from '../js/dist/index.js';
 import { WebSocket } from '../js/node_modules/ws/wrapper.mjs';
 import { ALWAYS, PROGRAM, RARE, start, until } from './program/commands.mjs';
 import { folderWith } from './support/commands.mjs';
@@ -227,6 +228,22 @@ test('uploads are bounded, and a cut or closed one leaves nothing', RARE, async 
   assert.equal(kept(), 1);
   await hosted.close();
   assert.equal(kept(), 0);
+});
+
+test('closing warns each agent, also the last, of a download that it has not fetched', RARE, async (t) => {
+  const { name, site, folder } = await prepare(t, SMALL);
+  const warnings = [];
+  const psp = new PSP({ onWarning: (warning) => warnings.push(warning) });
+  const agents = await Promise.all([1, 2, 3].map(() => psp.connect(name)));
+  for (const agent of agents) {
+    const { page } = await openWithPuppeteer(agent.cdpUrl, site);
+    await page.click('a');
+    const { id } = await until('it is listed', async () => (await agent.downloads())[0]);
+    const fetches = agent === agents[0];
+    if (fetches) await agent.download(id, join(folder, 'copy'));
+    await agent.close();
+    assert.match(warnings.splice(0).join(), fetches ? /^$/ : /never fetched.*"report.bin".*hosted.attach/);
+  }
 });
 
 test('at the stable address, a download fails for Playwright, and @playwright/mcp learns why', RARE, async (t) => {

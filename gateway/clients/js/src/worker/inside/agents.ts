@@ -50,7 +50,8 @@ export class Agents implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     await this.#keep(signal).catch(throwNamed);
-    for (const text of (await this.#saving?.warnings(this.#groups?.openedAt ?? 0)) ?? []) {
+    const warnings = (await this.#saving?.warnings(this.#groups?.openedAt ?? 0)) ?? [];
+    for (const text of [...warnings, ...(this.#groups?.downloadWarnings ?? [])]) {
       notify({ type: 'warning', text: text.slice(0, MAX_WARNING_CHARACTERS) });
     }
   }

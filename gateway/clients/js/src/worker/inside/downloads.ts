@@ -16,6 +16,8 @@ export const DOWNLOAD_FOLDER = '/tmp/downloads';
 /** The oldest downloads give way to new ones. A single larger one is cancelled. */
 const MAX_BYTES = 256 * 2 ** 20;
 const MAX_DOWNLOADS = 256;
+/** In a warning. */
+const MAX_NAMES = 3;
 
 /** A group of tabs, as the owner of downloads. */
 export interface Owner {
@@ -28,6 +30,7 @@ export interface Download {
   frameId: string;
   bytes: number;
   isComplete: boolean;
+  wasFetched?: boolean;
   owners: Owner[];
 }
 
@@ -75,7 +78,19 @@ export class Downloads {
     const path = `${DOWNLOAD_FOLDER}/${id}`;
     const file = this.list(owner).some((it) => it.id === id) && (await stat(path).catch(ignore));
     if (!file) throw new HttpError(404, `The browser has no complete download ${id}. List its downloads.`);
+    Object.assign(this.#all.get(id) ?? {}, { wasFetched: true });
     await pipeline(createReadStream(path), response.writeHead(200, { 'Content-Length': file.size }));
+  }
+
+  /** The warning, if any, for owners that close. Playwright may have read their files as empty ones. */
+  warningsFor(closing: Owner[]): string[] {
+    const names = [...this.#all.values()]
+      .filter(({ isComplete, wasFetched }) => isComplete && !wasFetched)
+      .filter(({ owners }) => owners.every((owner) => closing.includes(owner)))
+      .map(({ name }) => JSON.stringify(name));
+    if (names.length === 0) return [];
+    const advice = 'Save them after `hosted.attach`, with `hosted.download`, or through `psp-edge browser --hosted`.';
+    return [`Downloads were never fetched from the worker, such as ${names.slice(-MAX_NAMES).join(', ')}. ${advice}`];
   }
 
   #trim(): void {

@@ -5,7 +5,7 @@ import { TabGroups } from '../../cli/tab-groups.js';
 import { members } from '../../errors.js';
 import { ignore } from '../../tabs.js';
 import { type Call, HttpError, readJson } from '../http.js';
-import { ALL_TABS, LAST_GROUP_STATUS, MAX_GROUPS } from '../messages.js';
+import { ALL_TABS, LAST_GROUP_STATUS, MAX_GROUPS, MAX_WARNINGS } from '../messages.js';
 import { serveView } from '../view/index.js';
 import { type Attendance, Inactivity } from './attendance.js';
 import { IdleTimer, accept } from './clients.js';
@@ -62,6 +62,11 @@ export class Groups {
     return this.#all[0]?.openedAt;
   }
 
+  /** The warning, if any, about the present groups' downloads when the browser ends. */
+  get downloadWarnings(): string[] {
+    return this.browser.downloads.warningsFor(this.#all);
+  }
+
   /** Serves a request. For a WebSocket, it returns when that has closed. */
   async handle(call: Call): Promise<object | void> {
     const { method, url = '' } = call.request;
@@ -83,7 +88,8 @@ export class Groups {
     this.#isEnding = this.count === 1;
     if (this.#isEnding) throw new HttpError(LAST_GROUP_STATUS, 'The last group ends the browser.');
     const unsaved = await this.#close(id);
-    return { warnings: await this.saving.warnings(entry.group.openedAt, unsaved) };
+    const warnings = await this.saving.warnings(entry.group.openedAt, unsaved);
+    return { warnings: [...warnings, ...this.browser.downloads.warningsFor([entry.group])].slice(-MAX_WARNINGS) };
   }
 
   get #all(): Group[] {
