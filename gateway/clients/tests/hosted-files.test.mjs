@@ -24,8 +24,9 @@ async function startNode(t, serveFile) {
   const sockets = new WebSocketServer({ server }).on('connection', (socket) => {
     socket.on('message', (data) => socket.send(JSON.stringify({ id: JSON.parse(data).id, result: {} })));
   });
-  const emit = (method, params) => sockets.clients.forEach((it) => it.send(JSON.stringify({ method, params })));
-  return { url: `http://127.0.0.1:${(await listen(t, server)).port}`, emit };
+  const send = (message) => sockets.clients.forEach((it) => it.send(message));
+  const emit = (method, params) => send(JSON.stringify({ method, params }));
+  return { url: `http://127.0.0.1:${(await listen(t, server)).port}`, emit, send };
 }
 
 function connect(nodes, options) {
@@ -78,6 +79,20 @@ test('a cut or stalled download changes no file', async (t) => {
   assert.equal(readFileSync(join(folder, 'report'), 'utf8'), 'earlier');
 });
 
+test('a client of --hosted gets pongs while its upload runs', async (t) => {
+  let arrive;
+  const upload = new Promise((resolve) => (arrive = resolve));
+  const { client, next } = await joinCommand(t, await startNode(t, (_, response) => arrive(response)));
+  const files = [join(folderWith(t, { file: 'figures' }), 'file')];
+  client.send(JSON.stringify({ id: 1, method: 'DOM.setFileInputFiles', params: { files } }));
+  client.send(JSON.stringify({ id: 2, method: 'Browser.getVersion' }));
+  const response = await upload;
+  client.ping();
+  await once(client, 'pong', { signal: AbortSignal.timeout(20_000) });
+  response.end('{"path":"/uploaded"}');
+  await next();
+});
+
 test('the browser chooses no path on the machine of --hosted', async (t) => {
   const node = await startNode(t, ({ url }, response) => response.writeHead(url.endsWith('lost') ? 404 : 200).end());
   const { client, next } = await joinCommand(t, node);
@@ -96,7 +111,10 @@ test('the browser chooses no path on the machine of --hosted', async (t) => {
   for (const [suggested, expected] of Object.entries(names)) {
     assert.equal((await download(expected, suggested)).filePath, join(folder, expected));
   }
-  for (const guid of ['../id', 'lost']) assert.deepEqual(await download(guid, 'name'), { guid, state: 'canceled' });
+  // Neither of these reaches the client, whose next message is that of the download below.
+  node.emit('Browser.downloadWillBegin', { guid: '../id', suggestedFilename: 'name' });
+  node.send('{"method":"Browser.downloadProgress","params":{"state":"completed","filePath":"/chosen","x":NaN}}');
+  assert.deepEqual(await download('lost', 'name'), { guid: 'lost', state: 'canceled' });
   assert.deepEqual(readdirSync(folder).sort(), Object.values(names).sort());
   assert.deepEqual(readdirSync(join(folder, '..')), ['saved']);
 

@@ -230,6 +230,18 @@ test('uploads are bounded, and a cut or closed one leaves nothing', RARE, async 
   assert.equal(kept(), 0);
 });
 
+test("a download in a context of Puppeteer's own can be fetched", RARE, async (t) => {
+  const { name, site, folder } = await prepare(t, SMALL);
+  const hosted = await connect(t, name);
+  const browser = await puppeteer.connect({ browserWSEndpoint: hosted.cdpUrl });
+  const page = await (await browser.createBrowserContext()).newPage();
+  await page.goto(site.url);
+  await page.click('a');
+  const { id } = await until('it is listed', async () => (await hosted.downloads())[0]);
+  await hosted.download(id, join(folder, 'copy'));
+  assert.equal(readFileSync(join(folder, 'copy')).length, SMALL);
+});
+
 test('closing warns each agent, also the last, of a download that it has not fetched', RARE, async (t) => {
   const { name, site, folder } = await prepare(t, SMALL);
   const warnings = [];

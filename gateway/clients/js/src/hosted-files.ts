@@ -10,6 +10,10 @@ import { type Transport, readBounded } from './transport.js';
 
 /** The limit of one upload, and of all uploads of a browser. */
 export const MAX_UPLOAD_BYTES = 256 * 2 ** 20;
+/** How many uploads a browser keeps. */
+export const MAX_UPLOADS = 256;
+/** A browser cancels a larger download, so only a broken one sends more. */
+const MAX_DOWNLOAD_BYTES = 256 * 2 ** 20;
 const TOO_OLD =
   'This cluster or its worker is too old for uploads: ask its operator to upgrade it. ' +
   "Playwright's `setInputFiles` works without them.";
@@ -63,6 +67,14 @@ async function sizeOfUpload(path: string): Promise<number> {
   return file.size;
 }
 
+/** Refuses files of which the last would push the first out of the browser. */
+export async function checkFitsTogether(paths: string[]): Promise<void> {
+  const sizes = await Promise.all(paths.map(sizeOfUpload));
+  const bytes = sizes.reduce((sum, size) => sum + size, 0);
+  if (bytes <= MAX_UPLOAD_BYTES && paths.length <= MAX_UPLOADS) return;
+  throw invalid(`Cannot attach ${paths.length} files with ${bytes} bytes: a browser holds 256 files and 256 MiB.`);
+}
+
 /** Returns the file's path in the browser. */
 export async function sendUpload(transport: Transport, browserId: string, path: string): Promise<string> {
   const bytes = await sizeOfUpload(path);
@@ -94,9 +106,23 @@ export function partialFileIn(folder: string): string {
   return join(folder, `.${randomUUID()}.crdownload`);
 }
 
+/** Whether a value can be the id of a download, and so a file's name. */
+export function isDownloadId(id: unknown): boolean {
+  return typeof id === 'string' && /^[\w-]+$/.test(id);
+}
+
+async function* bounded(chunks: Chunks): Chunks {
+  let bytes = 0;
+  for await (const chunk of chunks) {
+    bytes += chunk.length;
+    if (bytes > MAX_DOWNLOAD_BYTES) throw new PSPError('The download exceeds 256 MiB.', { code: 'browser_failed' });
+    yield chunk;
+  }
+}
+
 /** Writes a download to `target`, which changes only when the file is complete. */
 export async function fetchDownload(transport: Transport, browserId: string, id: string, target: string) {
-  if (typeof id !== 'string' || !/^[\w-]+$/.test(id) || typeof target !== 'string') {
+  if (!isDownloadId(id) || typeof target !== 'string') {
     throw invalid('`download` needs an `id` from `downloads()`, and the path of the file to write.');
   }
   const advice = { browser_not_found: 'Only an open browser has downloads: `downloads()` lists them.' };
@@ -106,7 +132,7 @@ export async function fetchDownload(transport: Transport, browserId: string, id:
     await mkdir(dirname(target), { recursive: true });
     await transfer(transport, async ({ node, signal, watched }) => {
       const response = await transport.open(node, request, signal);
-      await writeFile(partial, watched((response.body ?? []) as Chunks));
+      await writeFile(partial, watched(bounded((response.body ?? []) as Chunks)));
     });
     await rename(partial, target);
   } catch (error) {

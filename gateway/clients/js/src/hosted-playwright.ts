@@ -2,7 +2,11 @@
 
 import { basename } from 'node:path';
 import type { BrowserContext, Download, Page } from 'playwright-core';
+import { invalid } from './errors.js';
 import type { HostedBrowser } from './hosted-types.js';
+
+/** An older Playwright takes any path for an id, so another name could be a file of the user. */
+const UUID = /^[0-9a-f-]{36}$/;
 
 /** Playwright expects a download in a local file that has the download's id as its name. Its first use fetches it. */
 function fetchOnUse(download: Download, hosted: HostedBrowser): void {
@@ -13,6 +17,7 @@ function fetchOnUse(download: Download, hosted: HostedBrowser): void {
   const fetchFile = async () => {
     try {
       const expected = await path();
+      if (!UUID.test(basename(expected))) throw invalid('The browser has named a download that it cannot have.');
       await hosted.download(basename(expected), expected);
       return expected;
     } catch (error) {

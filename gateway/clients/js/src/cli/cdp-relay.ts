@@ -13,12 +13,16 @@ export const SOCKET_OPTIONS = { maxPayload: 256 * 2 ** 20, perMessageDeflate: fa
 /** Of the commands that matter here, only `LONG_COMMANDS` can be longer. */
 const MAX_INSPECTED_BYTES = 1_024;
 const LONG_COMMANDS = ['Target.createTarget', 'setDownloadBehavior', ...READING_COMMANDS];
+/** JSON can spell any letter of a method like this. */
+const ESCAPE = '\\u00';
 const SERVER_ERROR = -32_000;
 const GOING_AWAY = 1001;
 /** How long a tab stays open for a refresh that is under way. */
 const SETTLE_WAIT_MS = 5_000;
 /** If more tabs wait to close, the client's other commands wait too. */
 const MAX_CLOSING = 64;
+/** Above either, a relay stops reading. It must not stop sooner, because a socket that is not read answers no ping. */
+const MAX_WAITING = { messages: 256, bytes: 4 * 2 ** 20 };
 
 type Data = Buffer | string;
 /** Returns the message that is passed on, or nothing to drop it. */
@@ -46,16 +50,17 @@ export function responseTo({ id, sessionId }: Message, outcome: unknown): string
 }
 
 /**
- * Passes messages on in order, each as `change` returns it. It reads no more while some wait. A disconnection is
+ * Passes messages on in order, each as `change` returns it. It reads no more while many wait. A disconnection is
  * passed on with its reason, and also waits for `delayed`.
  */
 export function relay(from: WebSocket, to: WebSocket, change?: Change, delayed?: Queue): void {
   const queue = new Queue();
-  let waiting = 0;
+  const waiting = { messages: 0, bytes: 0 };
   const pass = async (message: Buffer) => {
     const changed = change ? await change(message) : message;
     if (changed) await send(to, changed);
-    if (--waiting === 0) from.resume();
+    waiting.bytes -= message.length;
+    if (--waiting.messages === 0) from.resume();
   };
   const close = async (reason: Buffer) => {
     await delayed?.run(ignore);
@@ -63,14 +68,16 @@ export function relay(from: WebSocket, to: WebSocket, change?: Change, delayed?:
     else to.close();
   };
   from.on('message', (message: Buffer) => {
-    if (++waiting > 1) from.pause();
+    waiting.messages++;
+    waiting.bytes += message.length;
+    if (waiting.messages > MAX_WAITING.messages || waiting.bytes > MAX_WAITING.bytes) from.pause();
     queue.run(() => pass(message)).catch(() => from.terminate());
   });
   from.on('error', ignore).on('close', (_, reason) => void queue.run(() => close(reason)));
 }
 
 function isInspected(message: Buffer): boolean {
-  return message.length <= MAX_INSPECTED_BYTES || LONG_COMMANDS.some((method) => message.includes(method));
+  return message.length <= MAX_INSPECTED_BYTES || [...LONG_COMMANDS, ESCAPE].some((text) => message.includes(text));
 }
 
 /** Relays until one side closes. */

@@ -26,6 +26,7 @@ FilePath = str | os.PathLike[str]
 
 _MAX_UPLOAD_BYTES = 256 * 2**20
 _CHUNK_BYTES = 256 * 1024
+_MAX_DOWNLOAD_BYTES = 256 * 2**20
 _MAX_JSON_BYTES = 2**20
 _TOO_OLD = (
     "This cluster or its worker is too old for uploads: ask its operator to upgrade it. "
@@ -125,7 +126,10 @@ class Transfer:
 
         def write(response: httpx.Response) -> None:
             with partial.open("wb") as file:
-                file.writelines(response.iter_bytes())
+                for chunk in response.iter_bytes():
+                    file.write(chunk)
+                    if file.tell() > _MAX_DOWNLOAD_BYTES:
+                        raise PSPError("The download exceeds 256 MiB.", code="browser_failed")
 
         target.parent.mkdir(parents=True, exist_ok=True)
         try:

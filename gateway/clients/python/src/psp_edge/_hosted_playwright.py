@@ -1,10 +1,12 @@
 """Makes Playwright's downloads work in a hosted browser."""
 
+import re
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
 from ._attach import drive
+from ._errors import PSPError
 from ._hosted_files import FilePath
 from ._tabs import done
 
@@ -18,6 +20,9 @@ def _fetch_on_use(download: Any, fetch: Fetch) -> None:
 
     async def fetched_path() -> Path:
         expected = Path(await done(expected_path()))
+        # An older Playwright takes any path for an id, so another name could be a file of the user.
+        if not re.fullmatch(r"[0-9a-f-]{36}", expected.name):
+            raise PSPError("The browser has named a download that it cannot have.")
         if not expected.exists():  # noqa: ASYNC240 (one look at a local folder)
             await fetch(expected.name, expected)
         return expected

@@ -4,10 +4,12 @@ import { on } from 'node:events';
 import { stat } from 'node:fs/promises';
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { WebSocket, WebSocketServer } from 'ws';
 import { members } from '../../errors.js';
+import { checkFitsTogether, isDownloadId } from '../../hosted-files.js';
 import { ignore } from '../../tabs.js';
-import { DOWNLOAD_NOTICE, filesOf } from '../cdp-files.js';
+import { DOWNLOAD_NOTICE, filesOf, withFiles } from '../cdp-files.js';
 import { relay, responseTo } from '../cdp-relay.js';
 import type { Message } from '../tab-groups.js';
 import { say } from '../terminal.js';
@@ -15,6 +17,8 @@ import { dial } from './connection.js';
 import type { Link } from './remote-tabs.js';
 
 const ATTACH_TIMEOUT_MS = 30_000;
+/** If the browser has ended, a client's own connection brings the reason within this time. */
+const OWN_CLOSE_MS = 1_000;
 
 /** A request for a WebSocket that is not accepted yet. */
 export interface Handshake {
@@ -51,23 +55,27 @@ class Translator {
     const command = members(String(data)) as Message;
     this.link.downloads.note(command, this.client);
     const files = filesOf(command);
+    if (files.length === 0 && !this.tabSession) return data;
     try {
-      const paths = await (command.params?.data ? this.#uploadDragged(files) : this.#upload(files));
-      files.splice(0, files.length, ...paths);
+      const isDrag = command.method === 'Input.dispatchDragEvent';
+      const paths = await (isDrag ? this.#uploadDragged(files) : this.#upload(files));
+      return JSON.stringify({ sessionId: this.tabSession, ...withFiles(command, paths) });
     } catch (error) {
       // Playwright retries until its timeout, and does not show this error.
       say(`warning: ${(error as Error).message}`);
       this.client.send(responseTo(command, error), ignore);
       return undefined;
     }
-    if (files.length === 0 && !this.tabSession) return data;
-    return JSON.stringify({ sessionId: this.tabSession, ...command });
   }
 
   /** A message of the browser as the client gets it. No path in it is the browser's choice. */
   toClient(data: Buffer): Buffer | string | undefined {
     const message = members(String(data)) as Message;
-    const { method, params } = message;
+    const { id, method, params } = message;
+    // Another parser could find a path in what this one cannot read.
+    if (id === undefined && method === undefined) return undefined;
+    // Playwright makes a path of a download's id.
+    if (params?.guid !== undefined && !isDownloadId(params.guid)) return undefined;
     if (this.tabSession) {
       if (method === 'Target.detachedFromTarget' && params?.sessionId === this.tabSession) this.client.close();
       if (!message.sessionId) return undefined;
@@ -85,6 +93,7 @@ class Translator {
   }
 
   async #upload(files: string[]): Promise<string[]> {
+    await checkFitsTogether(files);
     const paths = [];
     for (const file of files) paths.push(await this.link.hosted.upload(file));
     return paths;
@@ -111,7 +120,9 @@ export async function joinClient(link: Link, handshake: Handshake, targetId?: st
     const translator = new Translator(link, client, tabSession);
     relay(client, browser, (data) => translator.toBrowser(data));
     relay(browser, client, (data) => translator.toClient(data));
-    await closed;
+    // Without the control connection, no download would reach this client.
+    const lost = link.control.lost.then(() => sleep(OWN_CLOSE_MS));
+    await Promise.race([closed, lost.then(() => client?.terminate())]);
     link.downloads.forget(client);
   } finally {
     if (!client) browser.terminate();

@@ -38,7 +38,12 @@ export interface Download {
 export class Downloads {
   readonly #all = new Map<string, Download>();
 
-  constructor(private readonly session: CDPSession, ownersOf: (frameId: string) => Owner[]) {
+  constructor(
+    private readonly session: CDPSession,
+    ownersOf: (frameId: string) => Owner[],
+  ) {
+    // Puppeteer sets nothing for a context of its own. The id of the login's context is refused, which does no harm.
+    session.on('Target.targetCreated', ({ targetInfo }) => void this.enable(targetInfo.browserContextId).catch(ignore));
     session.on('Browser.downloadWillBegin', (params) => {
       const { guid, frameId, suggestedFilename: name } = params;
       const download = { name, frameId, bytes: 0, isComplete: false, owners: ownersOf(frameId) };
@@ -64,7 +69,8 @@ export class Downloads {
 
   /** The complete downloads of one owner, or of all. */
   list(owner?: Owner): { id: string; name: string; bytes: number }[] {
-    return [...this.#all].filter(([, { isComplete, owners }]) => isComplete && (!owner || owners.includes(owner)))
+    return [...this.#all]
+      .filter(([, { isComplete, owners }]) => isComplete && (!owner || owners.includes(owner)))
       .map(([id, { name, bytes }]) => ({ id, name, bytes }));
   }
 
@@ -78,8 +84,9 @@ export class Downloads {
     const path = `${DOWNLOAD_FOLDER}/${id}`;
     const file = this.list(owner).some((it) => it.id === id) && (await stat(path).catch(ignore));
     if (!file) throw new HttpError(404, `The browser has no complete download ${id}. List its downloads.`);
-    Object.assign(this.#all.get(id) ?? {}, { wasFetched: true });
+    const download = this.#all.get(id);
     await pipeline(createReadStream(path), response.writeHead(200, { 'Content-Length': file.size }));
+    if (download) download.wasFetched = true;
   }
 
   /** The warning, if any, for owners that close. Playwright may have read their files as empty ones. */

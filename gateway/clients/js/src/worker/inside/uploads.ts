@@ -6,11 +6,10 @@ import { mkdir, rm } from 'node:fs/promises';
 import type { IncomingMessage } from 'node:http';
 import { dirname } from 'node:path';
 import { pipeline } from 'node:stream/promises';
-import { MAX_UPLOAD_BYTES } from '../../hosted-files.js';
+import { MAX_UPLOADS, MAX_UPLOAD_BYTES } from '../../hosted-files.js';
 import { HttpError } from '../http.js';
 
 const UPLOAD_FOLDER = '/tmp/uploads';
-const MAX_UPLOADS = 256;
 const SILENCE_MS = 60_000;
 
 interface Upload {
