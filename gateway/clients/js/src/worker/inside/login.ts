@@ -8,6 +8,7 @@ import { accept } from './clients.js';
 import type { Launcher } from './launcher.js';
 import { notify } from './outside.js';
 import type { Service } from './service.js';
+import { throwNamed } from './warnings.js';
 
 /** Lets one person log in. */
 export class Login implements Service {
@@ -28,7 +29,7 @@ export class Login implements Service {
     }
     if (request.url === '/login') {
       this.#responded ??= new Promise((closed) => request.socket.once('close', closed));
-      await this.#login.begin(await readJson(request), viewer);
+      await this.#login.begin(await readJson(request), viewer).catch(throwNamed);
       return {};
     }
     if (!this.#login.admits(viewer)) throw new HttpError(409, 'Only the person who logs in can see this browser.');
