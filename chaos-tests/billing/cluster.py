@@ -92,6 +92,7 @@ class Cluster:
         if "/sessions" in path and method != "GET" and not once:
             headers["Idempotency-Key"] = uuid.uuid4().hex
         deadline = time.monotonic() + PATIENCE
+        may_have_deleted = False
         while True:
             url = random.choice(self.dev["nodes"])["admin" if path.startswith("/admin") else "http"]
             try:
@@ -101,6 +102,10 @@ class Cluster:
                     status, text = answer.status, answer.read().decode()
             except (OSError, http.client.HTTPException) as error:
                 status, text = 503 if isinstance(error, ConnectionRefusedError) else 504, repr(error)
+            if may_have_deleted and status == 404:
+                # The birth region of a session that had moved knows the deletion, but not its key.
+                return 200, "{}"
+            may_have_deleted |= status == 504 and method == "DELETE" and "/sessions/" in path
             if status not in (429, 503, 504) or (once and status == 504) or time.monotonic() > deadline:
                 return status, text
             self.repeated += status == 504
