@@ -170,6 +170,14 @@ async fn no_receipt_of_an_erasure_is_complete_while_an_old_replica_is_there() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_with_disk_images_of_different_times_continue_when_the_files_of_peers_are_deleted() {
     let mut cluster = filled(73).await;
+    // An image from before the directory's first entry would not know that group's members.
+    let has_entries = |cluster: &Cluster| {
+        let mut groups = NODES
+            .iter()
+            .flat_map(|node| cluster.host(*node).status().groups);
+        groups.all(|group| group.applied_index > 0)
+    };
+    cluster.until("every group has an entry", has_entries).await;
     let mut images = Vec::new();
     for node in NODES {
         images.push((node, cluster.image(node)));
