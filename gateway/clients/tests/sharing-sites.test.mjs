@@ -5,7 +5,7 @@ import { randomUUID } from 'node:crypto';
 import { after, before, test } from 'node:test';
 import { chromium } from 'playwright';
 import { PSP } from '../js/dist/index.js';
-import { RARE } from './program/commands.mjs';
+import { ALWAYS, RARE } from './program/commands.mjs';
 import { startCluster } from './support/cluster.mjs';
 import { fillDatabase, signIn, startWeb } from './support/web.mjs';
 
@@ -13,7 +13,6 @@ const SHOP = 'shop.localhost';
 let cluster, browser, web;
 
 before(async () => {
-  if (RARE.skip) return;
   web = await startWeb();
   cluster = await startCluster(1);
   browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
@@ -49,19 +48,19 @@ async function watchHosts(t) {
 
 const itemsAt = ({ origins }, host) => origins.find(({ origin }) => origin === web.at(host))?.localStorage ?? [];
 
-test('a save reads only the origins that the work has opened, and keeps the others', RARE, async (t) => {
+test('a save reads only the origins that the tabs show, and keeps the others', RARE, async (t) => {
   const login = web.login(SHOP);
   const others = Array.from({ length: 10 }, (_, index) => web.login(`old${index}.localhost`).origins[0]);
   const { use, load, warnings } = await stored({ ...login, origins: [...login.origins, ...others] });
-  const hosts = await use(async (page) => {
-    await page.goto(web.at('news.localhost', '/article'));
+  const hosts = await use(async (page, context) => {
+    await (await context.newPage()).goto(web.at('news.localhost', '/article'));
     await page.goto(web.at(SHOP));
     await page.evaluate('localStorage.cart = sessionStorage.access_token = "tea"');
     return watchHosts(t);
   });
   assert.deepEqual(
-    [...hosts].filter((host) => host !== SHOP),
-    ['news.localhost'],
+    [...hosts].filter((host) => host.startsWith('old')),
+    [],
   );
   assert.deepEqual(warnings, []);
   const saved = await load();
@@ -70,7 +69,38 @@ test('a save reads only the origins that the work has opened, and keeps the othe
   assert.equal(itemsAt(saved, 'news.localhost')[0].name, 'seen');
 });
 
-test('a database is saved as Playwright reads it, from an open tab and from a closed one', RARE, async () => {
+test('a save shows the work no tab, and runs none of its scripts', ALWAYS, async () => {
+  const { use, load } = await stored(web.login(SHOP));
+  const opened = [];
+  await use(async (page, context) => {
+    await context.addInitScript('localStorage.theme = "seed"');
+    await page.goto(web.at(SHOP));
+    await page.evaluate('localStorage.theme = "newer"');
+    await page.close();
+    context.on('page', (tab) => opened.push(tab));
+  });
+  assert.deepEqual(itemsAt(await load(), SHOP), [{ name: 'theme', value: 'newer' }]);
+  assert.equal(opened.length, 0);
+});
+
+test('a restore shows the work no tab, also after a site that stores nothing', RARE, async () => {
+  const { use } = await stored(web.login(SHOP));
+  const opened = [];
+  const failure = new Error('The work has failed.');
+  const work = async (page, context) => {
+    await page.route('**/ad', (route) => route.fulfill({ body: 'Buy tea' }));
+    await page.goto(web.at('ads.localhost', '/ad'));
+    web.sessions.clear();
+    await page.goto(web.at(SHOP, '/orders'));
+    context.on('page', (tab) => opened.push(tab));
+    throw failure;
+  };
+  await assert.rejects(use(work), failure);
+  // It is the probe, which tries the restored login.
+  assert.equal(opened.length, 1);
+});
+
+test('a database is saved as Playwright reads it', RARE, async () => {
   const fill = `new Promise((resolve) => {
     const request = indexedDB.open('kinds', 3);
     request.onupgradeneeded = () => {
@@ -92,10 +122,8 @@ test('a database is saved as Playwright reads it, from an open tab and from a cl
   })`;
   const { use, load } = await stored(web.login(SHOP));
   const expected = await use(async (page, context) => {
-    for (const url of [web.at('news.localhost', '/article'), web.at(SHOP)]) {
-      await page.goto(url);
-      await page.evaluate(fill);
-    }
+    await page.goto(web.at(SHOP));
+    await page.evaluate(fill);
     return context.storageState({ indexedDB: true });
   });
   const control = await stored(expected);
@@ -114,6 +142,14 @@ test("the work's own setStorageState is saved", RARE, async () => {
 const OBSTACLES = {
   'a database of 56 MiB': {
     warning: /"tiles" of http:\/\/maps\.localhost.* too large/,
+    async make(_, context) {
+      const page = await context.newPage();
+      await page.goto(web.at('maps.localhost', '/article'));
+      await page.evaluate(fillDatabase('tiles', 56));
+    },
+  },
+  'such a database in a closed tab': {
+    warning: /changes to maps\.localhost were not saved/,
     async make(page) {
       await page.goto(web.at('maps.localhost', '/article'));
       await page.evaluate(fillDatabase('tiles', 56));

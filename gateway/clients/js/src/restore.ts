@@ -64,6 +64,10 @@ async function writeOrigins(context: BrowserContext, origins: StorageState['orig
   }));
 }
 
+function clearCache(context: BrowserContext): Promise<unknown> {
+  return withPage(context, async (page) => (await context.newCDPSession(page)).send('Network.clearBrowserCache'));
+}
+
 /** Replaces the cookies of some hosts. Those of other hosts are not written. */
 export async function replaceCookies(context: BrowserContext, cookies: Cookie[], has: HostFilter): Promise<void> {
   const old = partOf({ cookies: await context.cookies(), origins: [] }, has).cookies;
@@ -110,6 +114,8 @@ export function rewrite(
     // Another site may rotate a cookie meanwhile, so its cookies are not written back either.
     // An older Playwright cannot replace a whole context.
     if (origins || !sitesIn(present, []).every(has) || typeof context.setStorageState !== 'function') {
+      // A cached page may be the earlier user's, also at a site without storage.
+      if (origins && wanted.origins.length === 0) await clearCache(context);
       await writeOrigins(context, wanted.origins);
       return replaceCookies(context, wanted.cookies, has);
     }

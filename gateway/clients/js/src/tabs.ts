@@ -99,11 +99,9 @@ export async function unload(page: Page): Promise<void> {
 export async function evaluateAt(context: BrowserContext, urls: string[], expression: string) {
   const values: (string | null)[] = urls.map(() => null);
   const stops = urls.map((origin, index) => ({ origin, index }));
-  const tab = await withPage(context, async (page) => {
+  await withPage(context, async (page) => {
     const evaluate = async ({ index }: { index: number }) => (values[index] = await page.evaluate<string>(expression));
     await visitEmpty(page, stops, evaluate).catch(ignore);
-    return page;
   });
-  await tab.video()?.delete().catch(ignore);
   return values;
 }

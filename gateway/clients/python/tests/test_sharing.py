@@ -257,7 +257,7 @@ class TestSynchronousUse:
             assert page.is_closed() and har.exists()
         assert "green-tea" in stored(shop)
 
-    def test_a_save_reads_only_the_origins_that_the_block_has_opened(self, browser: Browser, shop: Shop) -> None:
+    def test_a_save_reads_only_the_origins_that_the_tabs_show(self, browser: Browser, shop: Shop) -> None:
         state = shop.login()
         items = [{"name": "theme", "value": "dark"}]
         state["origins"] += [{"origin": f"http://old{index}.localhost", "localStorage": items} for index in range(5)]
@@ -266,15 +266,25 @@ class TestSynchronousUse:
         session = browser.new_browser_cdp_session()
         session.on("Target.targetInfoChanged", lambda event: loaded.append(event["targetInfo"]["url"]))
         with PSP().use(shop.name, browser) as context:
+            session.send("Target.setDiscoverTargets", {"discover": True})
             page = shop.open(context)
             page.evaluate("localStorage.cart = 'green-tea'")
-            page.close()
-            session.send("Target.setDiscoverTargets", {"discover": True})
         session.detach()
         assert any(url.startswith(shop.url) for url in loaded)
         assert [url for url in loaded if "//old" in url] == []
         assert "green-tea" in stored(shop)
         assert len(PSP().load(shop.name)["origins"]) == 6
+
+    def test_a_save_shows_the_block_no_tab_and_runs_none_of_its_scripts(self, browser: Browser, shop: Shop) -> None:
+        opened: list[object] = []
+        with PSP().use(shop.name, browser) as context:
+            context.add_init_script("localStorage.cart = 'seed'")
+            page = shop.open(context)
+            page.evaluate("localStorage.cart = 'green-tea'")
+            page.close()
+            context.on("page", lambda tab: opened.append(tab))
+        assert "green-tea" in stored(shop)
+        assert opened == []
 
     def test_the_blocks_own_storage_state_is_saved(self, browser: Browser, shop: Shop) -> None:
         with PSP().use(shop.name, browser) as context:

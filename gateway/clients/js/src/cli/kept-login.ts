@@ -137,6 +137,7 @@ export class KeptLogin {
   async run(started: Started, signal: AbortSignal, work: (keeper: Keeper) => Promise<unknown>) {
     const lent = new Lent(started.browser, started.context);
     const { refresh, separate, rotating, hosting } = this.options;
+    lent.isPrivate = true;
     lent.isHosted = hosting !== undefined;
     lent.newSites = hosting?.newSites;
     const sites = hosting ? undefined : this.sites;

@@ -117,8 +117,11 @@ export interface Adapter {
   /** Replaces the state of some sites, or of all. */
   write(context: Handle, state: StorageState, only?: SiteChoice): Promise<void>;
   read(context: Handle): Promise<{ state: StorageState; warnings: string[] }>;
-  /** The value of an expression in an empty page at each URL, or null. The sites get no request. */
-  evaluateAt?(context: Handle, urls: string[], expression: string): Promise<(string | null)[]>;
+  /**
+   * The value of an expression in an empty page at each URL, or null. The sites get no request. It needs an ordinary
+   * tab, so only an adapter whose context no user's code can see has it.
+   */
+  readonly evaluateAt?: (urls: string[], expression: string) => Promise<(string | null)[]>;
   readIdentity(context: Handle): Promise<Identity | undefined>;
   /** The values of an expression in the tabs' inner frames. */
   askFrames(context: Handle, expression: string): Promise<unknown[]>;

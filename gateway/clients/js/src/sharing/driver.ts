@@ -64,7 +64,7 @@ export class Driver {
   /** The context's state. The storage of other hosts than the `wanted` ones may be outdated. */
   async read(wanted: HostFilter = () => true): Promise<StorageState> {
     if (this.#last) return this.#last;
-    // If the browser has failed, Playwright's own error says more.
+    // Playwright reads what the engine cannot. If the browser has failed, its error also says more.
     const reading = await this.#readChanged(wanted).catch(ignore);
     const { state: whole, warnings } = reading ?? (await this.adapter.read(this.context));
     const state = { ...whole, ...partOf(whole, (host) => this.#isOwn(host) || !this.#earlierHosts.includes(host)) };
@@ -95,7 +95,9 @@ export class Driver {
     // A page can write its old tokens while it unloads, so that comes first.
     await adapter.unload([...tabs.keys()]);
     this.isWriting = true;
-    const choice = only && { ...only, origins: this.tap && this.origins.among(has) };
+    // Writing single origins needs an ordinary tab, too.
+    const origins = this.tap && adapter.evaluateAt ? this.origins.among(has) : undefined;
+    const choice = only && { ...only, origins };
     await adapter.write(this.context, state, choice).finally(() => (this.isWriting = false));
     this.origins.written(state, has);
     // The work may have sent a tab elsewhere. The load is not awaited, because its request waits for this restore.
@@ -144,13 +146,12 @@ export class Driver {
 
   async #readChanged(wanted: HostFilter): Promise<{ state: StorageState; warnings: string[] } | undefined> {
     const { adapter, context, tap } = this;
-    const evaluateAt = adapter.evaluateAt?.bind(adapter, context);
-    if (!tap || !evaluateAt) return undefined;
+    if (!tap) return undefined;
     const source: OriginSource = {
       // A document that has stopped loading is in a tab, so the order matters.
       running: async () => [...this.traffic.loading(context), ...(await this.#shownUrls()), ...(await tap.workers())],
       readShown: (origins) => tap.readShown(origins),
-      evaluateAt,
+      evaluateAt: adapter.evaluateAt,
     };
     const { origins, warnings } = await this.origins.read(source, wanted);
     return { state: { cookies: await tap.cookies(), origins }, warnings };

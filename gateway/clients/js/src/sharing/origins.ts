@@ -29,8 +29,8 @@ export interface OriginSource {
   running(): Promise<string[]>;
   /** Reads those of the origins whose tabs respond. */
   readShown(origins: string[]): Promise<Shown>;
-  /** The value of an expression in an empty page at each URL, or null. */
-  evaluateAt(urls: string[], expression: string): Promise<(string | null)[]>;
+  /** The value of an expression in an empty page at each URL, or null. Without it, only shown origins can be read. */
+  evaluateAt?: (urls: string[], expression: string) => Promise<(string | null)[]>;
 }
 
 /** Whether a URL is that of the engine's own page for reading. */
@@ -62,7 +62,7 @@ export class Origins {
     return chosen.length < all.length ? chosen : undefined;
   }
 
-  /** All origins. Those of the `wanted` hosts are up to date, unless a warning names them. */
+  /** All origins. Those of the `wanted` hosts are up to date, unless a warning names them or it throws. */
   read(source: OriginSource, wanted: HostFilter): Promise<{ origins: Origin[]; warnings: string[] }> {
     return this.#queue.run(async () => {
       const touched = () => [...this.#touched].filter((origin) => wanted(hostOf(origin)));
@@ -110,9 +110,10 @@ export class Origins {
   }
 }
 
-async function visit(source: OriginSource, origins: string[]): Promise<OriginReading[]> {
+async function visit({ evaluateAt }: OriginSource, origins: string[]): Promise<OriginReading[]> {
+  if (!evaluateAt) throw new Error('No tab shows an origin that may have changed.');
   const urls = origins.map((origin) => origin + READING_PATH);
-  const texts = await source.evaluateAt(urls, `${READ_ORIGIN}.then(JSON.stringify)`);
+  const texts = await evaluateAt(urls, `${READ_ORIGIN}.then(JSON.stringify)`);
   return texts.flatMap((text) => (text ? (JSON.parse(text) as OriginReading) : []));
 }
 

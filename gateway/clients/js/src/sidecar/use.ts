@@ -9,7 +9,7 @@ import { Remote } from './pipe.js';
 
 const STEPS = [
   'newContext', 'observe', 'guard', 'write', 'read', 'readIdentity', 'askFrames', 'newTab', 'tabsOf', 'urlsOf',
-  'shows', 'unload', 'close', 'evaluateAt',
+  'shows', 'unload', 'close',
 ] as const;
 
 interface Use extends Begin, Pick<Adapter, 'browserType' | 'lent'> {

@@ -99,21 +99,14 @@ async def apply(target: Target, saved: State) -> None:
         await (fill_tabs(context, in_tabs) if target.attached else mirror(context, everywhere=False))
 
 
-async def rewrite(context: Any, state: State, has: HostFilter, origins: list[str] | None = None) -> None:
-    """Gives some hosts of a context of `use` exactly what a state has of them.
-
-    `origins` are those of them that may have storage, in a context that has other origins, too.
-    """
-    present: State
-    if origins is None:
-        present = await done(context.storage_state(indexed_db=True))
-    else:
-        present = {"cookies": [], "origins": [{"origin": origin, "localStorage": []} for origin in origins]}
+async def rewrite(context: Any, state: State, has: HostFilter) -> None:
+    """Gives some hosts of a context of `use` exactly what a state has of them."""
+    present = await done(context.storage_state(indexed_db=True))
     old = part_of(present, has)["origins"]
     wanted = folded(part_of(state, has), old)
     # Another site may rotate a cookie meanwhile, so its cookies are not written back either.
     # An older Playwright cannot replace a whole context.
-    if origins is not None or not all(map(has, sites_in(present, []))) or not hasattr(context, "set_storage_state"):
+    if not all(map(has, sites_in(present, []))) or not hasattr(context, "set_storage_state"):
         await _write_origins(context, wanted["origins"])
         await replace_cookies(context, wanted["cookies"], has)
         return

@@ -27,6 +27,8 @@ export class Lent {
   /** A hosted browser starts whatever the login's health, and its tabs belong to independent agents. */
   isHosted = false;
   newSites?: NewSites;
+  /** Whether only the program has the `context` object, so that no listener or script of a user meets a new tab. */
+  isPrivate = false;
 
   constructor(
     readonly browser: Browser,
@@ -58,6 +60,7 @@ export class PlaywrightAdapter implements Adapter {
   browser: Browser;
   readonly lent?: BrowserContext;
   readonly closed?: Promise<unknown>;
+  readonly evaluateAt?: Adapter['evaluateAt'];
   engine!: Engine;
   readonly hooks: Hooks;
   /** Gives the guarded context its own `close` back. */
@@ -76,6 +79,10 @@ export class PlaywrightAdapter implements Adapter {
     this.#given = this.browser;
     this.hooks = new Hooks({ isUndone: browser instanceof Existing });
     if (browser instanceof Lent) this.closed = new Promise((resolve) => browser.context.once('close', resolve));
+    if (browser instanceof Lent && browser.isPrivate) {
+      this.evaluateAt = (urls, expression) =>
+        step('read the login', timeoutMs, evaluateAt(browser.context, urls, expression));
+    }
   }
 
   get browserType(): string {
@@ -84,8 +91,6 @@ export class PlaywrightAdapter implements Adapter {
 
   read = (context: BrowserContext) => readStorage({ context }, [], this.timeoutMs);
   readIdentity = (context: BrowserContext) => readIdentity(context, this.timeoutMs);
-  evaluateAt = (context: BrowserContext, urls: string[], expression: string) =>
-    step('read the login', this.timeoutMs, evaluateAt(context, urls, expression));
   askFrames = askFrames;
   tabsOf = (context: BrowserContext) => Promise.resolve(context.pages());
   urlsOf = (page: Page) => Promise.resolve([page, ...page.frames()].map((it) => it.url()));

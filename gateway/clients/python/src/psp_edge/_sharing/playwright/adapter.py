@@ -11,7 +11,7 @@ from ..._errors import PSPError
 from ..._identity import Identity, context_options, read_identity
 from ..._restore import rewrite
 from ..._session_storage import mirror
-from ..._tabs import ask, attempt, check_tabs, done, new_page, origins_of, own_tabs, serve_empty, unload, visit_empty
+from ..._tabs import ask, attempt, check_tabs, done, origins_of, own_tabs, unload
 from ..._types import State
 from ..block import Block
 from ..options import UseOptions
@@ -161,23 +161,11 @@ class PlaywrightAdapter:
 
     async def _write(self, context: int, state: State, only: dict[str, list[str]] | None = None) -> None:
         has: HostFilter = within(only["sites"], only["known"]) if only else lambda _host: True
-        await rewrite(self.objects[context], state, has, only.get("origins") if only else None)
+        await rewrite(self.objects[context], state, has)
 
     async def _read(self, context: int) -> object:
         read = await read_storage(Target(self.objects[context]), [])
         return {"state": read.state, "warnings": read.warnings}
-
-    async def _evaluate_at(self, context: int, urls: list[str], expression: str) -> list[str | None]:
-        values: list[str | None] = [None] * len(urls)
-        async with new_page(self.objects[context]) as page:
-            with suppress(Exception):
-                await serve_empty(page)
-                for index, url in enumerate(urls):
-                    await visit_empty(page, url)
-                    values[index] = await done(page.evaluate(expression))
-        if page.video:
-            await attempt(page.video.delete)
-        return values
 
     async def _read_identity(self, context: int) -> Identity | None:
         identity = await read_identity(self.objects[context])
