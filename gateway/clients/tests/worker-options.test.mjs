@@ -96,6 +96,17 @@ test("a forgotten connection saves and ends at the tenant's idle limit, with the
   assert.equal((await unlimited.attach(chromium)).pages().length, 1);
 });
 
+test('the packages name the idle limit, because Playwright does not', RARE, async () => {
+  const [{ psp, warnings }, name] = [client(), await hosting.store()];
+  await psp.connect(name, { idleSeconds: IDLE_SECONDS }, async (hosted) => {
+    await once((await hosted.attach(chromium)).browser(), 'disconnected');
+    const browser = (await hosted.attach(chromium)).browser();
+    assert.match(warnings.splice(0).join(), /already closed your tabs.*idleSeconds/);
+    await once(browser, 'disconnected');
+  });
+  assert.match(warnings.join(), /already closed your tabs.*idleSeconds/);
+});
+
 test('a running command and a viewer are activity, and the frames that a page makes are not', RARE, async (t) => {
   const [{ url }, name] = [await startSite(t), await hosting.store()];
   const longer = `new Promise((resolve) => setTimeout(resolve, ${2 * IDLE_SECONDS * 1000}, 'done'))`;

@@ -108,7 +108,7 @@ test('a proxy that does not work is an error that names the cause, and starts no
   await fails({ ...http.proxy, password }, /refuses the user name and password/);
   await fails({ ...socks.proxy, password }, /refuses the user name and password/);
   await fails(http.proxy.server, /refuses the user name and password/);
-  await fails(socks.proxy.server.replace('socks5', 'http'), /Cannot use the login's proxy/);
+  await fails(socks.proxy.server.replace('socks5', 'http'), /write socks5:.*setProxy/);
   await fails(http.proxy.server.replace('127.0.0.1', '127.0.0.2'), /--allow does not admit it/);
   await fails(`proxy.example:8080:ada:${password}`, /The proxy is invalid/);
   await fails('', /pass a URL or an object with `server`/);

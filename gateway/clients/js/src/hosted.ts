@@ -21,6 +21,10 @@ import type {
 import type { Request, Transport } from './transport.js';
 import { withName } from './worker/placeholder.js';
 
+const HAS_ENDED =
+  'The cluster had already closed your tabs, as it does at the idle limit (`idleSeconds`). ' +
+  'Their downloads are gone, and sites that are not part of the login were not saved.';
+
 const json = (body: object) => ({ headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(body) });
 
 /** The body of the response. One without this field is not from PSP Edge. */
@@ -77,7 +81,11 @@ export class TabGroup implements HostedBrowser {
       throw invalid("`attach` needs Playwright's `chromium` itself, not a browser. Other tools take `cdpUrl`.");
     }
     if (!this.#attached?.isConnected()) {
-      this.#attached = await this.#dial(type).catch(() => this.reconnect().then(() => this.#dial(type)));
+      this.#attached = await this.#dial(type).catch(async ({ status }: PSPError) => {
+        if (status === 404) this.#warn([HAS_ENDED]);
+        await this.reconnect();
+        return this.#dial(type);
+      });
       carryDownloads(this.#attached.contexts()[0] as BrowserContext, this);
     }
     return this.#attached.contexts()[0] as Context;
@@ -106,12 +114,14 @@ export class TabGroup implements HostedBrowser {
   }
 
   async close(): Promise<void> {
+    const wasOpen = !this.#isClosed;
     this.#isClosed = true;
     try {
       const { warnings } = members((await this.#transport.send(this.#request('DELETE'))).text);
       this.#warn(warnings);
     } catch (error) {
       if (!hasCode(error, 'browser_not_found')) throw error;
+      if (wasOpen) this.#warn([HAS_ENDED]);
     } finally {
       await this.#attached?.close();
     }
@@ -130,7 +140,7 @@ export class TabGroup implements HostedBrowser {
       const message =
         `Cannot attach to the hosted browser at ${new URL(this.#cdpUrl).host} (${why}). ` +
         'Check that proxies in front of the cluster pass WebSockets.';
-      throw new PSPError(message, { code: 'browser_failed' });
+      throw new PSPError(message, { code: 'browser_failed', status: Number(why) || undefined });
     }
   }
 }

@@ -42,7 +42,8 @@ def test_each_node_is_asked_for_the_same_tabs_and_no_error_has_the_ticket(node: 
 def test_a_slow_start_is_neither_timed_out_nor_raced(node: MakeNode) -> None:
     saved = Reply(200, {"cookieCount": 2, "originCount": 1})
     slow, other = node(connected(delay=1.3), saved, refused(404, "browser_not_found")), node("reset")
-    with PSP([slow.url, other.url], api_key=KEY, timeout=1, discovery=False).connect("shop") as hosted:
+    psp = PSP([slow.url, other.url], api_key=KEY, timeout=1, discovery=False)
+    with pytest.warns(PSPWarning, match="already closed your tabs.*idle"), psp.connect("shop") as hosted:
         assert hosted.capture() == Captured(2, 1)
     assert not other.requests
     with pytest.raises(PSPError, match="is closed"):

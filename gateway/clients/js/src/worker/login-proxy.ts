@@ -78,6 +78,11 @@ async function openSocksTunnel(socket: Socket, proxy: URL, { host, port }: Endpo
   return socket;
 }
 
+function inWords(code: string): string {
+  if (code === 'ABORT_ERR') return 'no response';
+  return code.startsWith('HPE_') ? 'it does not speak HTTP. For a SOCKS proxy, write socks5://' : code;
+}
+
 /** An HTTP, HTTPS or SOCKS5 proxy. */
 export class LoginProxy {
   /** It has the credentials, and is private so that no log can show them. */
@@ -117,10 +122,10 @@ export class LoginProxy {
       const { status, code, message } = error as TunnelError & NodeJS.ErrnoException;
       const isRefused = status === UNAUTHORIZED || status === WRONG_PASSWORD;
       if (status !== undefined && !isRefused) return;
-      const cause = code === 'ABORT_ERR' ? 'no response' : (code ?? message);
-      const why = isRefused ? 'it refuses the user name and password' : cause;
+      const why = isRefused ? 'it refuses the user name and password' : inWords(code ?? message);
       const server = `${this.#url.protocol}//${this.#url.host}`;
-      throw new HttpError(UNUSABLE_STATUS, `Cannot use the login's proxy ${server}: ${why}. Correct or remove it.`);
+      const advice = 'It stays stored until you give another, or remove it with `setProxy` or `set_proxy`.';
+      throw new HttpError(UNUSABLE_STATUS, `Cannot use the login's proxy ${server}: ${why}. ${advice}`);
     } finally {
       done.abort();
     }

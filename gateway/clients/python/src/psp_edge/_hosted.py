@@ -22,6 +22,10 @@ from ._types import AsyncBrowser, Browser, Context
 
 _Launched_co = TypeVar("_Launched_co", covariant=True)
 T = TypeVar("T")
+_HAS_ENDED = (
+    "The cluster had already closed your tabs, as it does at the idle limit (`idle_seconds`). "
+    "Their downloads are gone, and sites that are not part of the login were not saved."
+)
 
 
 class Chromium(Protocol[_Launched_co]):
@@ -118,7 +122,9 @@ class TabGroup:
         if not (self._attached and self._attached.is_connected()):
             try:
                 await self._dial(chromium)
-            except PSPError:
+            except PSPError as error:
+                if error.status == 404:
+                    self._sharing.warn(self._name, [_HAS_ENDED])
                 await self.reconnect()
                 await self._dial(chromium)
             carry_downloads(self._attached.contexts[0], self.download)
@@ -148,6 +154,7 @@ class TabGroup:
         except PSPError as error:
             if error.code != "browser_not_found":
                 raise
+            self._sharing.warn(self._name, [_HAS_ENDED])
         else:
             self._warn(answer.members())
 
@@ -170,6 +177,7 @@ class TabGroup:
             f"Cannot attach to the hosted browser at {urlsplit(self.cdp_url).netloc} ({why[0] if why else 'refused'}). "
             "Check that proxies in front of the cluster pass WebSockets.",
             code="browser_failed",
+            status=int(why[0]) if why and why[0].isdigit() else None,
         )
 
 
