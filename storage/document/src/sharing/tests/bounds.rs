@@ -31,7 +31,7 @@ fn a_site_remembers_16_changes_and_128_once_the_session_is_shared() {
 fn a_proxy_outlasts_saves_and_only_adds_to_the_stored_bytes() {
     let mut session = Session::with("");
     let before = session.table.encode();
-    let proxy = crate::sharing::Proxy {
+    let proxy = Proxy {
         server: "http://proxy.example:8080".into(),
         username: "ada".into(),
         password: "secret".into(),
