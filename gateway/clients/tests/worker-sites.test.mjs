@@ -208,6 +208,89 @@ test("a client's script can give a site its token, and cannot take the stored on
   assert.deepEqual(await storedSites(name), ['app.test', SHOP]);
 });
 
+/** A login whose token is in localStorage, with a tab that shows its origin. */
+async function withToken(t) {
+  const token = randomUUID();
+  const localStorage = [
+    { name: 'access_token', value: token },
+    { name: 'draft', value: 'tea' },
+  ];
+  const name = await hosting.store({ cookies: [], origins: [{ origin: web.at(SHOP), localStorage }] });
+  return { name, token, ...(await hosting.connect(t, name, web.at(SHOP, '/article'))) };
+}
+
+const SUSPECTS = {
+  storageState: ({ context }) => context.storageState(),
+  'another store': ({ page }) => page.evaluate('sessionStorage.step = 1; sessionStorage.clear()'),
+  'another key': ({ page }) => page.evaluate('localStorage.removeItem("access_token_hint")'),
+};
+
+for (const [way, run] of Object.entries(SUSPECTS)) {
+  test(`a script that leaves the login alone changes no save: ${way}`, RARE, async (t) => {
+    const agent = await withToken(t);
+    const { name, context, page, path } = agent;
+    await (await context.newPage()).goto(web.at('news.test', '/article'));
+    await page.evaluate('self.store = localStorage');
+    await page.evaluate('store.removeItem("draft"); store.cart = "coffee"');
+    await run(agent);
+    await capture(path);
+    assert.match(JSON.stringify(await hosting.psp.load(name)), /coffee/);
+    assert.deepEqual(await storedSites(name), [SHOP]);
+  });
+}
+
+const healthOf = async (name) => (await sitesOf(name))[SHOP].health;
+
+test('a sign-out with a token is not reported as ok', RARE, async (t) => {
+  const { name, token, page, path } = await withToken(t);
+  await page.evaluate(async (authorization) => {
+    await fetch('/api/logout', { method: 'POST', headers: { authorization } });
+    await fetch('/api/goodbye', { headers: { authorization } });
+  }, `Bearer ${token}`);
+  await capture(path);
+  assert.notEqual(await healthOf(name), 'ok');
+});
+
+test('a sign-in that waits for a second factor is not reported as ok', RARE, async (t) => {
+  const name = await hosting.store(web.login(SHOP));
+  const { page, path } = await hosting.connect(t, name, web.at(SHOP, '/login'));
+  await page.evaluate('document.forms[0].action = "/login/first"');
+  await signIn(page);
+  await capture(path);
+  assert.notEqual(await healthOf(name), 'ok');
+  await page.reload();
+  await close(path);
+  assert.notEqual(await healthOf(name), 'ok');
+});
+
+test('a logout at the site is saved although the client then clears its cookies', RARE, async (t) => {
+  const { name, context, page, path } = await atShop(t);
+  await page.click('a');
+  await page.getByText('Goodbye').waitFor();
+  await context.clearCookies();
+  await close(path);
+  assert.equal(await healthOf(name), 'needs_login');
+});
+
+for (const way of ['/magic', '/callback?code=0123456789&state=0123456789']) {
+  test(`a login without a password is saved after a client has cleared the old one: ${way}`, RARE, async (t) => {
+    const { name, context, page, path } = await atShop(t);
+    await context.clearCookies();
+    await page.goto(web.at(SHOP, way));
+    await capture(path);
+    const [{ value }] = await context.cookies();
+    assert.equal((await hosting.psp.load(name)).cookies[0].value, value);
+  });
+}
+
+test("a page from before a client's clearing does not make a guest's cookie the login", RARE, async (t) => {
+  const { name, context, page, path } = await atShop(t);
+  await context.clearCookies();
+  await page.evaluate('fetch("/login").then(() => {})');
+  await close(path);
+  assert.ok(web.works(await hosting.psp.load(name), SHOP));
+});
+
 test('a response over plain HTTP names the login', RARE, async (t) => {
   const name = await hosting.store(web.login(SHOP));
   web.sessions.clear();

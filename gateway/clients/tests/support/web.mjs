@@ -3,6 +3,8 @@
 // /          needs the login, and else redirects to /login       /article  is open to all, and tracks its reader
 // /login     has a form, whose POST signs in                     /poll     needs the login, and stores each result
 // /logout    signs out                                           /magic    signs in by a link
+// /step      asks for a second factor                            /api      accepts any request
+// /login/first  begins a sign-in that needs one                 /callback ends a single sign-on
 
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
@@ -12,6 +14,7 @@ const HEAD = '<!doctype html><link rel="icon" href="data:,">';
 const FORM = `<form method="post" action="/login">
   <input name="user"><input name="password" type="password"><button>Sign in</button></form>`;
 const HOME = '<a href="/logout">Sign out</a>';
+const STEP = '<input autocomplete="one-time-code">';
 const ARTICLE = '<h1>News</h1><script>localStorage.seen = Date.now()</script>';
 const POLL = `<script>
   setInterval(async () => (localStorage.polled = await (await fetch('/time')).text()), 500)</script>`;
@@ -35,9 +38,16 @@ export async function startWeb() {
     if (path === '/article') {
       setCookie(`visitor=${randomUUID()}`);
       show(ARTICLE);
-    } else if (path === '/magic' || (path === '/login' && method === 'POST')) {
+    } else if (path === '/magic' || path === '/callback' || (path === '/login' && method === 'POST')) {
       setCookie(`sid=${newSession()}`);
-      redirect('/');
+      redirect(path === '/callback' ? '/api' : '/');
+    } else if (path === '/login/first') {
+      setCookie(`sid=${randomUUID()}`);
+      redirect('/step');
+    } else if (path === '/step') {
+      show(HOME + STEP);
+    } else if (path.startsWith('/api')) {
+      response.end('{}');
     } else if (path === '/login') {
       // Like PHP, it gives a guest a session, too.
       if (!sid) setCookie(`sid=${randomUUID()}`);

@@ -89,7 +89,7 @@ export class Agent {
     this.#repairs = new Repairs(this.#parts, this.#logins, this.#queue);
     this.#follower = new Follower(this.#parts, { queue: this.#queue, logins: this.#logins, repairs: this.#repairs });
     this.health = new Health(this.#parts, this.#follower);
-    this.clearing = new Clearing(updates.copy, this.#repairs, this.#queue);
+    this.clearing = new Clearing(updates.copy, updates.witness, this.#repairs, this.#queue);
     updates.onChange = async () => this.#tap?.widen(updates.cookies.busyDomains);
   }
 
@@ -141,7 +141,8 @@ export class Agent {
     await this.#follower.flush();
     const findings = await this.#judge();
     const skipped = await this.#queue.run(() => this.#save('cautious'));
-    await this.health.tell(findings.filter(({ verdict }) => verdict?.status !== 'unknown'));
+    const settled = findings.filter(({ verdict }) => verdict?.status !== 'unknown');
+    await this.health.tell(settled, skipped);
     return this.#parts.copy.sites.withGroups(skipped).filter((site) => this.#hadLogin(site));
   }
 
@@ -480,9 +481,10 @@ export class Agent {
       const advice = this.#follower.rotations.hasNewCookie ? ADVICE.undo : ADVICE.stays;
       throw notLoggedIn(api.name, logins.home, refusal, advice);
     }
-    if (isChecked || !settings.hasCheck) await this.#queue.run(() => this.#save(isChecked ? 'checked' : 'unchecked'));
+    const save = () => this.#save(isChecked ? 'checked' : 'unchecked');
+    const unsaved = isChecked || !settings.hasCheck ? await this.#queue.run(save) : [];
     if (isChecked) await logins.reportGood();
-    await Promise.all([this.health.tell(findings), lessons.tellAll()]);
+    await Promise.all([this.health.tell(findings, unsaved), lessons.tellAll()]);
   }
 
   async #save(trust: Trust): Promise<string[]> {

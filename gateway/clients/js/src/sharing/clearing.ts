@@ -1,6 +1,7 @@
 // What a CDP client does to the credentials of a shared browser. Only the site can log a login out.
 
 import type { WorkingCopy } from './protocol/copy.js';
+import type { Witness } from './protocol/witness.js';
 import type { Queue } from './queue.js';
 import type { Repairs } from './repairs.js';
 import { type Entry, hostOf } from './states.js';
@@ -9,13 +10,16 @@ import { type Entry, hostOf } from './states.js';
 export class Clearing {
   constructor(
     private readonly copy: WorkingCopy,
+    private readonly witness: Witness,
     private readonly repairs: Repairs,
     private readonly queue: Queue,
   ) {}
 
   /** Notes that a client removes some entries, and returns whether a login may be among them. */
   noteRemoved(isRemoved: (entry: Entry) => boolean): boolean {
-    return this.copy.noteCleared(isRemoved, performance.now());
+    const sites = this.copy.noteCleared(isRemoved, performance.now());
+    for (const site of sites) this.witness.outdate(site);
+    return sites.length > 0;
   }
 
   /** Notes that a client gives cookies or storage to a host or URL. In the place of a cleared login, that signs in. */

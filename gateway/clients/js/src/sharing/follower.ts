@@ -153,7 +153,7 @@ export class Follower {
     updates.witness.changingUser(request, purpose);
     const urls = [request.url, request.headers.origin ?? request.headers.referer ?? request.url];
     const sites = urls.map((url) => copy.siteOf(hostOf(url)));
-    copy.noteSignIn(sites, purpose.isSilent);
+    copy.noteSignIn(sites, purpose);
     if (purpose.isSilent && exchange.kind === 'document') copy.redeemers.add(new URL(request.url).origin);
     this.#sender.log(request, 'signs in or out, so its response is no rotation');
   }

@@ -39,6 +39,8 @@ export interface Finding {
   hasSigns?: boolean;
   /** Whether a page has seemed logged out at a host where the login is not known to work. */
   isAbroad?: boolean;
+  /** Whether it is about a new login that the site has not proved by serving a page that it had refused. */
+  isTentative?: boolean;
 }
 
 /** The health that one context shows. */
@@ -99,9 +101,12 @@ export class Health {
       if (isAbroad || isKeptOut || (last.hasOutage && !last.refusal)) copy.excused.add(site);
       if (findings.every((it) => it.visit.site !== site || it.isAbroad)) copy.ended.add(site);
     }
-    for (const { site, last } of witness.visits.values()) {
-      // A sign-in has failed, or has not been tried.
-      if (copy.isIn(copy.cleared, site) && last.sight?.hasForm) copy.ended.add(site);
+    for (const visit of witness.visits.values()) {
+      if (!copy.isIn(copy.cleared, visit.site)) continue;
+      // A sign-in has failed, has not been tried, or is not over.
+      if (visit.last.sight?.hasForm || verdicts.asksForSecondFactor(visit.last)) copy.ended.add(visit.site);
+      // No request of a magic link looks like a sign-in.
+      else if (this.#showsNewLogin(visit)) copy.signedIn.add(visit.site);
     }
     if (beforeProbe) {
       const unsettled = findings.filter((finding) => this.#needsProbe(finding));
@@ -121,14 +126,23 @@ export class Health {
   /** Adds the hosts that show a login which was made in this context. No `check` follows to confirm it. */
   #withNewLogins(findings: Finding[]): Finding[] {
     const { witness } = this.#parts.updates;
-    const showsLogin = ({ last, hasRecovered }: Visit) =>
-      !last.sight?.hasSignIn &&
-      !verdicts.isAtSignIn(last) &&
-      (hasRecovered === true || last.sight?.hasSignOut === true);
     const isJudged = (visit: Visit) => findings.some((it) => it.visit === visit && (it.verdict ?? it.isAbroad));
-    const renewed = [...witness.visits.values()].filter((visit) => !isJudged(visit) && showsLogin(visit));
-    const added = renewed.map((visit): Finding => ({ visit, url: visit.last.url, verdict: { status: 'ok' } }));
-    return [...findings.filter(({ visit }) => !renewed.includes(visit)), ...added];
+    const renewed = [...witness.visits.values()].filter((visit) => !isJudged(visit) && this.#showsNewLogin(visit));
+    const added = renewed.map((visit): Finding => {
+      return { visit, url: visit.last.url, verdict: { status: 'ok' }, isTentative: visit.recovered !== 'page' };
+    });
+    const isUnfinished = ({ visit, verdict }: Finding) =>
+      verdict?.status === 'ok' && !visit.last.sight?.hasUntil && verdicts.asksForSecondFactor(visit.last);
+    return [...findings.filter((it) => !renewed.includes(it.visit) && !isUnfinished(it)), ...added];
+  }
+
+  #showsNewLogin({ site, last, recovered }: Visit): boolean {
+    const { copy } = this.#parts;
+    if (last.sight?.hasSignIn || verdicts.isAtSignIn(last) || verdicts.asksForSecondFactor(last)) return false;
+    if (recovered === 'page') return true;
+    // A page can keep its control for signing out, and a site can accept a token for a while.
+    if (copy.isIn(copy.signedOut, site)) return false;
+    return recovered === 'token' || (last.sight?.hasSignOut === true && !last.isOutdated);
   }
 
   /** Whether a request without a secret, as for a passkey, has changed the user. Earlier signs are then outdated. */
@@ -236,9 +250,14 @@ export class Health {
     }
   }
 
-  /** Reports findings, and stores the page of a host that has none. A failure of that does not fail the work. */
-  async tell(findings: Finding[]): Promise<void> {
-    const { api, lessons } = this.#parts;
+  /**
+   * Reports findings, and stores the page of a host that has none. A failure of that does not fail the work. The last
+   * save has stored no login of the `unsaved` sites, so what works there in a hosted browser is not what is stored.
+   */
+  async tell(all: Finding[], unsaved: string[] = []): Promise<void> {
+    const { api, copy, lessons, settings } = this.#parts;
+    const unproved = settings.isHosted ? copy.sites.withGroups(unsaved) : [];
+    const findings = all.filter(({ visit, verdict }) => verdict?.status !== 'ok' || !unproved.includes(visit.site));
     const ended = findings.filter(({ verdict }) => verdict?.status === 'needs_login');
     await lessons.conclude(ended.map(({ visit }) => visit.site));
     for (const finding of findings) {
@@ -265,11 +284,11 @@ export class Health {
     const text = causeOf({ cause, url: masked(url) });
     if (!settings.isVisit) api.warn(`The login ${isClear ? 'has' : 'may have'} ended: ${text}.${fix}`);
     await reports.send({ site, status, cause, url, inferred: true });
-    // Whatever this context shows from now on is newer than its own report.
-    this.#knownFailures.push(recordOf(copy, host)?.failed?.time);
+    // Whatever a hosted browser shows from now on is newer than its own report.
+    if (settings.isHosted) this.#knownFailures.push(recordOf(copy, host)?.failed?.time);
   }
 
-  async #tellOther({ visit, verdict, url }: Finding): Promise<void> {
+  async #tellOther({ visit, verdict, url, isTentative }: Finding): Promise<void> {
     const { copy, reports, settings } = this.#parts;
     const { host, site, last } = visit;
     if (copy.isIn(copy.superseded, site) || copy.isIn(copy.cleared, site) || copy.isIsolated) return;
@@ -283,7 +302,8 @@ export class Health {
     if (!verdict) return;
     const isNews = record?.failing ? this.#knownFailures.includes(record.failed?.time) : !isFresh(copy, site, host);
     // Like a check, a hosted browser marks the version as good, so that its many saves do not evict that.
-    const marksGood = settings.isVisit || (settings.isHosted && copy.sites.status(site).health !== 'needs_login');
+    const isProved = settings.isHosted && !isTentative && copy.sites.status(site).health !== 'needs_login';
+    const marksGood = settings.isVisit || isProved;
     if (isNews || settings.isVisit) await reports.send({ site, status: 'ok', url, inferred: !marksGood });
   }
 

@@ -75,7 +75,7 @@ function batchesOf(sites: string[], state: StorageState, copy: WorkingCopy): str
   return sites.length > MAX_SINGLE_SAVES ? [...singles, ordered.slice(MAX_SINGLE_SAVES)] : singles;
 }
 
-/** Saves the context's changes, and returns the sites that `cautious` left out. The caller is in the agent's queue. */
+/** Saves the context's changes, and returns the sites that may be logged out. The caller is in the agent's queue. */
 export async function saveChanges(parts: Parts, logins: Logins, trust: Trust): Promise<string[]> {
   const { api, copy, driver, settings, updates } = parts;
   const { savedHosts } = logins;
@@ -127,8 +127,8 @@ async function saveTogether(parts: Parts, logins: Logins, trust: Trust, { state,
       const isExclusive = settings.isExclusive && trust !== 'cautious';
       const circumstances = { copy, cookies, tokens, isExclusive, isChecked: trust === 'checked' };
       const all = changedSites(parts, logins, ours).map((site) => ({ site, ...merge(site, ours, circumstances) }));
-      const outcomes = all.filter((it) => trust !== 'cautious' || !['logout', 'doubtful', 'guest'].includes(it.kind));
-      skipped = all.filter((it) => !outcomes.includes(it)).map(({ site }) => site);
+      skipped = all.filter(({ kind }) => ['logout', 'doubtful', 'guest'].includes(kind)).map(({ site }) => site);
+      const outcomes = all.filter(({ site }) => trust !== 'cautious' || !skipped.includes(site));
       // A rollback does not undo what the site has ended, and the report of health has its own warning.
       const isBySite = (site: string) => !['logout', 'cleared'].includes(logins.logoutAt(site).cause);
       warnings.push(

@@ -44,6 +44,8 @@ const LOOK = String.raw`() => {
   const hasSignIn = hasForm || waysIn.some(({ it }) => isShown(it) && !waysOut.some((way) => way.it === it));
   // A closed menu hides its link. A button that only has such a name may be in the page for every visitor.
   const hasSignOut = waysOut.some(({ it, leadsThere }) => isShown(it) || (leadsThere && !hasSignIn));
+  const CODE = /(^| )(code|t?otp)( |$)|2fa|mfa|two.?factor|(one.?time|verification|auth|sms).?code/i;
+  const takesCode = (it) => CODE.test([it.autocomplete, it.name, it.id].join(' '));
   return {
     url: location.href,
     hasForm,
@@ -51,6 +53,7 @@ const LOOK = String.raw`() => {
     hasSignIn,
     hasSignOut,
     hidesSignOut: !hasSignOut && waysOut.length > 0,
+    hasCodeField: all('input').some((it) => takesCode(it) && isShown(it)),
     isBlank: !hasSignIn && !hasSignOut && !document.body?.innerText.trim(),
   };
 }`;

@@ -23,6 +23,7 @@ import {
   within,
 } from '../states.js';
 import type { StoredAnswer } from './answers.js';
+import type { Purpose } from './requests.js';
 
 /** The site that a session's login is for, if only one group can be meant. */
 export function onlySite({ state, sites }: Snapshot): string | undefined {
@@ -46,6 +47,8 @@ export class WorkingCopy {
   readonly own = new Set<string>();
   /** Sites to which the work has sent a request that signs in or out. */
   readonly signedIn = new Set<string>();
+  /** Those of them whose last such request was a sign-out. */
+  readonly signedOut = new Set<string>();
   /** Sites that have redeemed a code, and so may have got tokens of their own. */
   readonly granted = new Set<string>();
   /** The origins whose servers have received an authorization code. */
@@ -130,36 +133,47 @@ export class WorkingCopy {
   }
 
   /** Notes a request that signs in or out. After a person's sign-in anywhere, a code may be another user's. */
-  noteSignIn(sites: string[], isSilent: boolean): void {
-    const set = isSilent && this.signedIn.size === 0 ? this.granted : this.signedIn;
-    for (const site of sites) set.add(site);
+  noteSignIn(sites: string[], { isSilent, signsOut }: Pick<Purpose, 'isSilent' | 'signsOut'>): void {
+    const continuesLogin = isSilent && this.signedIn.size === 0;
+    for (const site of sites) {
+      // A cleared site has no login to continue.
+      (continuesLogin && !this.isIn(this.cleared, site) ? this.granted : this.signedIn).add(site);
+      if (signsOut) this.signedOut.add(site);
+      else this.signedOut.delete(site);
+    }
   }
 
-  /** Notes that a client removes some entries, and returns whether a login may be among them. */
-  noteCleared(isRemoved: (entry: Entry) => boolean, nowMs: number): boolean {
+  /** Notes that a client removes some entries, and returns the sites whose login may be among them. */
+  noteCleared(isRemoved: (entry: Entry) => boolean, nowMs: number): string[] {
     const removed = [...entriesOf(this.base).values()].filter(isRemoved);
     const places = removed.map(({ place }) => place);
     const rest = withEntries(this.base, new Map(), places);
-    const sites = [...new Set(removed.map(({ host }) => this.siteOf(host)))].filter((site) => {
-      const given = this.part(this.base, site);
-      return credentialsOf(given).length === 0 || !keepsLogin(given, this.part(rest, site));
-    });
+    const sitesOf = (entries: Entry[]) => [...new Set(entries.map(({ host }) => this.siteOf(host)))];
+    // After a sign-out, the site has ended the login, and that must be saved.
+    const sites = sitesOf(removed).filter((site) => !this.isIn(this.signedOut, site) && !this.#isIntact(site, rest));
+    const withoutCookies = sitesOf(removed.filter(({ kind }) => kind === 'cookies'));
     for (const site of sites) {
       this.cleared.set(site, nowMs);
-      this.own.add(site);
       this.signedIn.delete(site);
+      // Cookies that stay are still followed, so that their rotations are saved.
+      if (withoutCookies.includes(site)) this.own.add(site);
     }
-    return sites.length > 0;
+    return sites;
   }
 
   /** Follows the sites again that were cleared before a time, and whose login a later state has all the same. */
   noteIntact(state: StorageState, beforeMs: number): void {
     for (const [site, clearedMs] of this.cleared) {
-      const given = this.part(this.base, site);
-      const present = this.part(state, site);
-      if (clearedMs >= beforeMs || !keepsLogin(given, present) || !supersedes(present, given)) continue;
+      if (clearedMs >= beforeMs || !this.#isIntact(site, state)) continue;
       for (const set of [this.cleared, this.own, this.signedIn]) set.delete(site);
     }
+  }
+
+  /** Whether a state has a site's login. Where no credential is known, any entry may be one. */
+  #isIntact(site: string, state: StorageState): boolean {
+    const given = this.part(this.base, site);
+    const present = this.part(state, site);
+    return keepsLogin(given, present) && (credentialsOf(given).length > 0 || supersedes(present, given));
   }
 
   /** Whether the context may be logged out although the stored login works. Without a site, it asks about any. */
@@ -209,7 +223,8 @@ export class WorkingCopy {
   /** Notes that the context has these sites as they are stored, or all. */
   restored(only?: string[]): void {
     const [state, { version, sites }] = [this.given, this.stored];
-    const sets = [this.superseded, this.own, this.signedIn, this.granted, this.doubtful, this.overtaken, this.cleared];
+    const byWork = [this.own, this.signedIn, this.signedOut, this.granted, this.cleared];
+    const sets = [...byWork, this.superseded, this.doubtful, this.overtaken];
     if (!only) for (const set of [...sets, this.shown, this.#followed]) set.clear();
     for (const site of only ?? sites.names) {
       for (const set of sets) set.delete(site);

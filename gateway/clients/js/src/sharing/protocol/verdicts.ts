@@ -8,6 +8,8 @@ import type { Cause } from '../explain.js';
 import { isSamePage, returnsTo } from '../pages.js';
 import { isSignInPage } from './requests.js';
 
+const SECOND_FACTOR = /(^|[^a-z])(2fa|mfa|t?otp|two[_-]?(factor|step)|challenge|verify)([^a-z]|$)/i;
+
 /** What a tab shows. */
 export interface Sight {
   url: string;
@@ -20,6 +22,8 @@ export interface Sight {
   hasSignOut: boolean;
   /** It has a hidden control for signing out, which may be meant for another visitor. */
   hidesSignOut: boolean;
+  /** A field for a one-time code. */
+  hasCodeField?: boolean;
   isBlank: boolean;
   /** Whether the login's own page has its selector. Only a probe can tell that it has not. */
   hasUntil?: boolean;
@@ -51,6 +55,8 @@ export interface Load {
   /** Whether a gate in front of the site has refused it, or may have. */
   isGated?: boolean;
   sight?: Sight;
+  /** Whether a client has removed the login since. */
+  isOutdated?: boolean;
   /** Whether the engine has opened the page itself, and has waited for it. */
   isProbe?: boolean;
   /** The selector that the probe has tried. */
@@ -91,6 +97,12 @@ export function isMoved({ sight, url }: Load): boolean {
 export function isAtSignIn({ sight, url }: Load): boolean {
   if (!sight) return false;
   return isSignInPage(sight.url) || (sight.hasUserField && returnsTo(sight.url, url));
+}
+
+/** Whether the tab is in the middle of a sign-in. Such a page may offer to sign out, and have a token of its own. */
+export function asksForSecondFactor({ sight }: Load): boolean {
+  if (!sight) return false;
+  return sight.hasCodeField === true || SECOND_FACTOR.test(sight.url.replace(/^\w+:\/\/[^/]*|\?.*/gs, ''));
 }
 
 /** A single sign-on passes through the sign-in page, and comes back. That is no refusal. */

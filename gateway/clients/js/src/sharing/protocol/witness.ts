@@ -36,8 +36,8 @@ export interface Visit {
   userChange?: UserChange;
   /** The last page that the site has refused. */
   refusedPage?: string;
-  /** Whether it has since served that page, or has accepted a token after a sign-in. */
-  hasRecovered?: boolean;
+  /** What has worked since: that page, or a token after a request that changes the user. */
+  recovered?: 'page' | 'token';
   /** That of its last verdict. */
   cause?: Cause;
 }
@@ -49,6 +49,7 @@ export interface Seen {
   /** Set if it navigates a whole tab. */
   tab?: string;
   isRedirect?: boolean;
+  changesUser?: boolean;
   /** The network has failed. A request that the page has given up has no response either. */
   hasFailed?: boolean;
 }
@@ -64,11 +65,12 @@ export function userChangeAfter(earlier: UserChange | undefined, purpose: Purpos
   return isRefused ? 'reaction' : 'work';
 }
 
-/** Whether a request that the site has served shows a login where there was none. */
-function showsRecovery({ refusedPage, userChange }: Visit, { request: { url, headers }, tab }: Seen): boolean {
-  if (tab) return isSamePage(url, refusedPage);
+/** How a request that the site has served shows a login where there was none. */
+function recoveryBy({ request: { url, headers }, tab, changesUser }: Seen, visit: Visit): Visit['recovered'] {
+  if (changesUser) return undefined;
+  if (tab) return isSamePage(url, visit.refusedPage) ? 'page' : undefined;
   const token = headers.authorization?.split(' ').at(-1) ?? '';
-  return userChange !== undefined && isOpaque(token) && !/graphql|gql/i.test(url);
+  return visit.userChange !== undefined && isOpaque(token) && !/graphql|gql/i.test(url) ? 'token' : undefined;
 }
 
 /** The visits of one context. */
@@ -108,7 +110,7 @@ export class Witness {
       if (reply.status < 300) {
         // GraphQL reports its errors with status 200.
         load.isAccepted ||= credential === 'token' && !/graphql|gql/i.test(url);
-        visit.hasRecovered ||= showsRecovery(visit, seen);
+        if (visit.recovered !== 'page') visit.recovered = recoveryBy(seen, visit) ?? visit.recovered;
         if (!tab && load.refusal?.url === url) load.refusal = undefined;
         if (tab && request.method === 'GET')
           this.#noteServed(visit, hostOf(url) === visit.host ? request.url : load.url, tab);
@@ -117,7 +119,7 @@ export class Witness {
       } else if ((credential ?? tab) && (reply.status === 401 || leadsToSignIn(reply))) {
         const cause = reply.status === 401 ? 'unauthorized' : 'sign_in_page';
         load.refusal ??= { cause, url, credential, isOfPage: tab !== undefined };
-        visit.hasRecovered = false;
+        visit.recovered = undefined;
         if (tab && !isSignInPage(url)) visit.refusedPage = request.url;
       }
     };
@@ -136,9 +138,17 @@ export class Witness {
   changingUser(request: SiteRequest, purpose: Purpose): void {
     const visit = this.#visitOf(request);
     if (!visit) return;
-    visit.hasRecovered = false;
+    visit.recovered = undefined;
     const earlier = this.isWorksOwn(visit.site, visit) ? 'work' : visit.userChange;
     visit.userChange = userChangeAfter(earlier, purpose, visit.last.refusal !== undefined);
+  }
+
+  /** Notes that a client has removed a site's login. Its open pages still show that. */
+  outdate(site: string): void {
+    for (const visit of this.at(site)) {
+      visit.recovered = undefined;
+      visit.last.isOutdated = true;
+    }
   }
 
   /** Whether the work has signed in or out at a site, so that its pages say nothing about the stored login. */

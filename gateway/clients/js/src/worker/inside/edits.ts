@@ -1,19 +1,14 @@
 // What a CDP client does to cookies and storage itself. The browser does not tell that apart from what a site does.
 
-import type { Duplex, Writable } from 'node:stream';
-import * as ws from 'ws';
-import { SOCKET_OPTIONS } from '../../cli/cdp-relay.js';
 import { members } from '../../errors.js';
 import { type Entry, hostOf, relatedTo } from '../../sharing/states.js';
-import { ignore } from '../../tabs.js';
+import { mayWrite } from './scripts.js';
 
 /** Longer commands carry files. */
 const MAX_COMMAND_BYTES = 2 ** 22;
 const MAY_EDIT = /cookie|storage/i;
 const SCRIPT_METHODS = /^Runtime\.(evaluate|callFunctionOn)$|^Page\.addScriptToEvaluateOnNewDocument$/;
-const WRITES = /Storage\.setItem|assign\(\s*[\w.]*Storage|(Storage(\.\w+|\[[^\]]*\])|document\.cookie)\s*=(?!=)/;
-const CLEARS = /(local|session)Storage\.clear\(/;
-const REMOVES = /(local|session)Storage\.removeItem\(/;
+const WRITES_COOKIE = /document\.cookie\s*=(?!=)/;
 
 interface GivenCookie {
   name?: string;
@@ -39,6 +34,8 @@ export interface Edit {
   /** It installs a script that writes to each later page. */
   givesToAll?: boolean;
   removes?: (entry: Entry) => boolean;
+  /** The text of a script that it runs, with its arguments. */
+  script?: string;
 }
 
 /** What a command's effect depends on. */
@@ -72,16 +69,10 @@ function clearingOrigin(address: string, types = ''): Edit {
   };
 }
 
-/** A script is judged by its text, which includes its arguments. */
 function runningScript(method: string, text: string, shown: string[]): Edit {
-  const writes = WRITES.test(text);
-  if (method.startsWith('Page.')) return { givesToAll: writes };
-  const clears = CLEARS.test(text);
-  const removesSome = REMOVES.test(text);
-  return {
-    given: writes ? shown : [],
-    removes: ({ origin = '', name }) => shown.includes(origin) && (clears || (removesSome && text.includes(name))),
-  };
+  const writesCookie = WRITES_COOKIE.test(text);
+  if (method.startsWith('Page.')) return { givesToAll: writesCookie || mayWrite(text) };
+  return { given: writesCookie ? shown : [], script: text };
 }
 
 /** What a command does to the shared context. */
@@ -113,19 +104,8 @@ export function editOf(text: string, { sharedContext, shown }: Place): Edit {
   }
 }
 
-/** Shows `take` the commands on a client's connection that may be edits, before the browser gets them. */
-export function watchEdits(socket: Duplex, take: (text: string) => void): void {
-  // The types of `ws` lack its parser of frames.
-  const { Receiver } = ws as unknown as { Receiver: new (options: object) => Writable };
-  const receiver = new Receiver({ isServer: true, maxPayload: SOCKET_OPTIONS.maxPayload, skipUTF8Validation: true });
-  receiver.on('error', ignore).on('message', (data: Buffer) => {
-    const text = data.length > MAX_COMMAND_BYTES ? '' : String(data);
-    try {
-      if (MAY_EDIT.test(text)) take(text);
-    } catch {
-      // The browser refuses a malformed command, too.
-    }
-  });
-  // The parser unmasks its input in place.
-  socket.prependListener('data', (chunk: Buffer) => receiver.write(Buffer.from(chunk)));
+/** The text of a client's message, if that may be an edit. */
+export function suspectText(message: Buffer): string | undefined {
+  const text = message.length > MAX_COMMAND_BYTES ? '' : String(message);
+  return MAY_EDIT.test(text) ? text : undefined;
 }

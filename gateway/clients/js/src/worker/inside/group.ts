@@ -75,8 +75,8 @@ export class Group implements Owner {
     }));
   }
 
-  /** Serves a CDP client until it disconnects. */
-  async serveCdp(call: Call): Promise<void> {
+  /** Serves a CDP client until it disconnects. `onCommand` sees each command before the browser does. */
+  async serveCdp(call: Call, onCommand: (message: Buffer) => void): Promise<void> {
     const {
       launched,
       keeper: { save, settle },
@@ -88,6 +88,7 @@ export class Group implements Owner {
       await this.#ensureTab();
       const client = accept(call, 'cdp');
       watchCommands(client, upstream, this.inactivity);
+      client.on('message', onCommand);
       const filter = new TabFilter(upstream, client, tabGroups, this.tabs);
       // A client of the stable address gets no `browserId`, with which it could fetch a file.
       const events = new DownloadEvents(client, filter, { canFetch: call.request.url !== '/cdp' });

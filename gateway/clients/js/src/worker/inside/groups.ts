@@ -121,8 +121,7 @@ export class Groups {
   }
 
   #serveCdp(call: Call, group: Group): Promise<void> {
-    this.saving.watch(group, call);
-    return group.serveCdp(call);
+    return group.serveCdp(call, (message) => this.saving.noteCommand(group, message));
   }
 
   async #open(id: string, given: GivenOptions): Promise<object> {

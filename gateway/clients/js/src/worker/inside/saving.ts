@@ -2,13 +2,14 @@
 
 import type { Keeper } from '../../cli/kept-login.js';
 import { siteAt } from '../../cli/sites.js';
-import { type Call, HttpError } from '../http.js';
+import { HttpError } from '../http.js';
 import { MAX_WARNINGS } from '../messages.js';
 import { capture, parseOrigins } from './capture.js';
-import { editOf, watchEdits } from './edits.js';
+import { type Edit, editOf, suspectText } from './edits.js';
 import type { Group } from './group.js';
 import type { LoginSites } from './login-sites.js';
 import { leasedSession } from './outside.js';
+import { Scripts, type StorageChange, isRemovedBy } from './scripts.js';
 import type { Visits } from './visits.js';
 import type { Warnings } from './warnings.js';
 
@@ -27,6 +28,7 @@ export class Saving {
   readonly #writing = new Set<Group>();
   /** The groups whose clients have removed credentials of the login. */
   readonly #clearing = new WeakSet<Group>();
+  readonly #scripts = new Scripts<Group>();
   readonly #capturedAt = new WeakMap<Group, number>();
 
   constructor(
@@ -36,6 +38,7 @@ export class Saving {
     parts.visits.onVisit = (targetId, url) => {
       if ([...this.#writing].some(({ tabs }) => tabs.has(targetId))) parts.sites.add(url);
     };
+    parts.visits.onChange = (change) => this.#noteChange(change);
   }
 
   /** From now on, every site that changes becomes part of the login. */
@@ -43,21 +46,36 @@ export class Saving {
     this.parts.sites.addAll();
   }
 
-  /** Follows what a CDP client does to cookies and storage. Call it before the client's handshake is completed. */
-  watch(group: Group, { socket }: Call): void {
-    const { sites, visits } = this.parts;
+  /** Follows what a CDP client does to cookies and storage. Call it before the browser gets the command. */
+  noteCommand(group: Group, message: Buffer): void {
+    const text = suspectText(message);
+    if (!text) return;
+    const { visits } = this.parts;
+    const shown = visits.originsOf(group.tabs);
+    try {
+      const edit = editOf(text, { sharedContext: visits.sharedContext, shown });
+      if (edit.script) this.#scripts.note(group, edit.script, shown);
+      this.#noteEdit(group, edit);
+    } catch {
+      // The browser refuses a malformed command, too.
+    }
+  }
+
+  #noteChange(change: StorageChange): void {
+    const group = this.#scripts.authorOf(change);
+    if (!group) return;
+    if (change.value === undefined) this.#noteEdit(group, { removes: (entry) => isRemovedBy(change, entry) });
+    else this.#noteEdit(group, { given: [change.origin] });
+  }
+
+  #noteEdit(group: Group, { given = [], givesToAll, removes }: Edit): void {
     const { clearing } = this.keeper;
-    if (!socket) return;
-    watchEdits(socket, (text) => {
-      const place = { sharedContext: visits.sharedContext, shown: visits.originsOf(group.tabs) };
-      const { given = [], givesToAll, removes } = editOf(text, place);
-      if (removes && clearing.noteRemoved(removes)) this.#clearing.add(group);
-      if (givesToAll) this.#writing.add(group);
-      for (const address of given) {
-        sites.add(address);
-        clearing.noteGiven(address);
-      }
-    });
+    if (removes && clearing.noteRemoved(removes)) this.#clearing.add(group);
+    if (givesToAll) this.#writing.add(group);
+    for (const address of given) {
+      this.parts.sites.add(address);
+      clearing.noteGiven(address);
+    }
   }
 
   /** A group has closed. The other agents get back what its client has cleared. */

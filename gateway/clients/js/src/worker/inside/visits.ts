@@ -8,6 +8,7 @@ import { listed } from '../../sharing/reasons.js';
 import { type HostFilter, ownerOf } from '../../sharing/states.js';
 import { bounded, ignore, originOf } from '../../tabs.js';
 import type { Launched } from './launcher.js';
+import type { StorageChange } from './scripts.js';
 
 const MAX_SITES = 1_024;
 /** A longer value is a cache. */
@@ -37,15 +38,17 @@ interface Tab extends TargetInfo {
 }
 
 interface StoredItem {
-  storageId: { securityOrigin?: string };
-  key: string;
-  newValue: string;
+  storageId: { securityOrigin?: string; isLocalStorage: boolean };
+  key?: string;
+  newValue?: string;
 }
 
 /** Watches all tabs. It opens none, so its cost does not grow with the sites. */
 export class Visits {
   /** Called when a tab of the shared context shows another URL. */
   onVisit: (targetId: string, url: string) => void = ignore;
+  /** Called when web storage has changed in a tab. */
+  onChange: (change: StorageChange) => void = ignore;
   readonly #urls = new Map<string, string>();
   readonly #shared = new Recent();
   readonly #separate = new Recent();
@@ -114,13 +117,20 @@ export class Visits {
   }
 
   async #watchStorage(page: Page): Promise<void> {
-    const note = ({ storageId: { securityOrigin: origin }, key: name, newValue: value }: StoredItem) => {
-      if (!origin || value.length > MAX_TOKEN_CHARACTERS) return;
+    const note = ({
+      storageId: { securityOrigin: origin, isLocalStorage },
+      key: name,
+      newValue: value,
+    }: StoredItem) => {
+      if (!origin) return;
+      this.onChange({ origin, kind: isLocalStorage ? 'localStorage' : 'sessionStorage', key: name, value });
+      if (name === undefined || value === undefined || value.length > MAX_TOKEN_CHARACTERS) return;
       const state = { cookies: [], origins: [{ origin, localStorage: [{ name, value }] }] };
       if (credentialsOf(state).length > 0) this.#withTokens.note(origin);
     };
     const session = await page.context().newCDPSession(page);
     session.on('DOMStorage.domStorageItemAdded', note).on('DOMStorage.domStorageItemUpdated', note);
+    session.on('DOMStorage.domStorageItemRemoved', note).on('DOMStorage.domStorageItemsCleared', note);
     await session.send('DOMStorage.enable');
   }
 }
