@@ -13,7 +13,7 @@ fn run(state: &mut MemoryState, format: Format, command: TenantCommand) -> bool 
         commands: vec![MetaCommand::Tenants(command)],
     };
     !matches!(
-        meta::apply(state, &entry).unwrap()[0],
+        meta::apply(state, &entry).unwrap().remove(0),
         MetaOutcome::Refused(_)
     )
 }
