@@ -21,6 +21,7 @@ fn sample(route: &Route) -> (&'static str, Value) {
         "chooseConflict" => json!({"keep": "current"}),
         "rollBackSession" => json!({"to": "1.1"}),
         "configureSite" => json!({"site": site, "refresh": []}),
+        "setProxy" => json!({"server": "proxy.test:8080"}),
         "reportHealth" => json!({"site": site, "status": "ok"}),
         "beginRefresh" => json!({"site": site, "generation": 1}),
         "storeAnswer" => {

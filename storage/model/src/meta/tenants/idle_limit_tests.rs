@@ -57,7 +57,7 @@ fn a_change_needs_format_17_and_at_most_a_day() {
         tenant: TenantId::DEFAULT,
         change: TenantChange::BrowserIdleSeconds(seconds),
     };
-    assert!(!run(&mut state, Format::BROWSERS, change(60)));
+    assert_eq!(change(60).format(), Format(17));
     assert!(!run(&mut state, Format::NEWEST, change(86_401)));
     assert!(run(&mut state, Format::NEWEST, change(86_400)));
     assert_eq!(limits(&state), [86_400]);

@@ -291,7 +291,7 @@ fn a_restore_keeps_own_settings_and_derives_the_others_from_the_restored_plans()
 
 #[test]
 fn the_new_fields_have_these_bytes_and_need_format_sixteen() {
-    let cluster = Cluster::founded(Format::NEWEST, 3);
+    let cluster = Cluster::founded(Format(16), 3);
     let tenant = cluster.tenant("default");
     assert!(codec::encode(&tenant).ends_with(&[2, 0, 0xFF, 1, 2, 1, 0xFF, 1, 2]));
     let mut plan = Plans::load(&cluster.state)
