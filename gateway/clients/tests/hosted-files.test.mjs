@@ -88,7 +88,7 @@ test('a client of --hosted gets pongs while its upload runs', async (t) => {
   client.send(JSON.stringify({ id: 2, method: 'Browser.getVersion' }));
   const response = await upload;
   client.ping();
-  await once(client, 'pong', { signal: AbortSignal.timeout(20_000) });
+  await once(client, 'pong', { signal: globalThis.AbortSignal.timeout(20_000) });
   response.end('{"path":"/uploaded"}');
   await next();
 });
