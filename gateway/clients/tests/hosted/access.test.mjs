@@ -145,7 +145,7 @@ test('a worker of release 0.11.0 gets no login that has a proxy, and loses one t
     }
   }
   assert.ok(worker.leases.get(leaseOf(connection)).hasEnded);
-  assert.deepEqual([worker.leases.size, await worker.report(connection, 1)], [leases, 404]);
+  assert.deepEqual([worker.leases.size, (await tenant.ok('GET browsers')).count], [leases, 0]);
   await tenant.ok('DELETE sessions/@bank/proxy');
   assert.match((await tenant.connect('bank', { locale: 'de-CH' })).warnings[0], /too old for .*`locale`/);
 });
