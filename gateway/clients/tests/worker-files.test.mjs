@@ -165,7 +165,8 @@ test("the Python package carries 20 MiB both ways, also for Playwright's downloa
 
 test("the package's errors name their cause", RARE, async (t) => {
   const { name, folder, invoice } = await prepare(t, LARGE);
-  const [hosted, closed] = [await connect(t, name), await connect(t, name)];
+  const hosted = await connect(t, name);
+  const closed = await connect(t, name);
   await assert.rejects(hosted.upload(join(folder, 'missing')), /Cannot upload .*missing.*ENOENT/);
   await assert.rejects(hosted.upload(folder), /is not a file/);
   await assert.rejects(hosted.download('unknown', invoice), /no complete download unknown/);
@@ -207,7 +208,8 @@ test('a path that was not uploaded is an error that names the way, and reads not
 
 test('uploads are bounded, and a cut or closed one leaves nothing', RARE, async (t) => {
   const { name, site, invoice } = await prepare(t, SMALL);
-  const [hosted, other] = [await connect(t, name), await connect(t, name)];
+  const hosted = await connect(t, name);
+  const other = await connect(t, name);
   const kept = () => readdirSync(inSandboxes(worker, '/tmp/uploads')[0]).length;
   const first = await other.upload(invoice);
 

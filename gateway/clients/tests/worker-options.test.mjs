@@ -46,12 +46,15 @@ function client() {
 
 /** The ids of a login's groups. The list is no activity. */
 async function groupsOf(name) {
-  const [{ id }, { browsers }] = [await hosting.psp.status(name), await hosting.call('GET', 'browsers')];
+  const { id } = await hosting.psp.status(name);
+  const { browsers } = await hosting.call('GET', 'browsers');
   return browsers.filter(({ sessionId }) => sessionId === id).map((group) => group.id);
 }
 
 test('`create` makes a login with the viewport, locale and time zone that are given', ALWAYS, async (t) => {
-  const [{ psp, warnings }, { url, languages }, name] = [client(), await startSite(t), randomUUID()];
+  const { psp, warnings } = client();
+  const { url, languages } = await startSite(t);
+  const name = randomUUID();
   await assert.rejects(psp.connect(name), { code: 'session_not_found' });
   const identity = { viewport: { width: 900, height: 500 }, locale: 'de-CH', timezoneId: 'Asia/Tokyo' };
   await psp.connect(name, { create: true, url, ...identity }, async (hosted) => {
@@ -72,14 +75,16 @@ test('`create` makes a login with the viewport, locale and time zone that are gi
 });
 
 test('agents that create one name concurrently share its session and browser', RARE, async () => {
-  const [{ psp }, name] = [client(), randomUUID()];
+  const { psp } = client();
+  const name = randomUUID();
   const all = await Promise.all([1, 2, 3].map(() => psp.connect(name, { create: true })));
   assert.equal(new Set(all.map(({ id }) => id.slice(0, 16))).size, 1);
   await Promise.all(all.map((hosted) => hosted.close()));
 });
 
 test("a forgotten connection saves and ends at the tenant's idle limit, with the reason", RARE, async (t) => {
-  const [{ url }, name] = [await startSite(t), await hosting.store()];
+  const { url } = await startSite(t);
+  const name = await hosting.store();
   assert.equal((await hosting.call('GET', 'tenant')).browserIdleSeconds, 900);
   await hosting.call('PATCH', 'tenant', { browserIdleSeconds: IDLE_SECONDS });
   t.after(() => hosting.call('PATCH', 'tenant', { browserIdleSeconds: 900 }));
@@ -97,7 +102,8 @@ test("a forgotten connection saves and ends at the tenant's idle limit, with the
 });
 
 test('the packages name the idle limit, because Playwright does not', RARE, async () => {
-  const [{ psp, warnings }, name] = [client(), await hosting.store()];
+  const { psp, warnings } = client();
+  const name = await hosting.store();
   await psp.connect(name, { idleSeconds: IDLE_SECONDS }, async (hosted) => {
     await once((await hosted.attach(chromium)).browser(), 'disconnected');
     const browser = (await hosted.attach(chromium)).browser();
@@ -108,7 +114,8 @@ test('the packages name the idle limit, because Playwright does not', RARE, asyn
 });
 
 test('a running command and a viewer are activity, and the frames that a page makes are not', RARE, async (t) => {
-  const [{ url }, name] = [await startSite(t), await hosting.store()];
+  const { url } = await startSite(t);
+  const name = await hosting.store();
   const longer = `new Promise((resolve) => setTimeout(resolve, ${2 * IDLE_SECONDS * 1000}, 'done'))`;
   const watched = await hosting.psp.connect(name, { idleSeconds: IDLE_SECONDS });
   const view = await hosting.call('POST', `browsers/${watched.id}/view`);
@@ -130,8 +137,11 @@ test('a running command and a viewer are activity, and the frames that a page ma
 });
 
 test('`close` names the cause if the browser has exceeded its memory', RARE, async (t) => {
-  const [{ psp, warnings }, { url }, name] = [client(), await startSite(t), await hosting.store()];
-  const [first, second] = [await psp.connect(name, { url }), await psp.connect(name)];
+  const { psp, warnings } = client();
+  const { url } = await startSite(t);
+  const name = await hosting.store();
+  const first = await psp.connect(name, { url });
+  const second = await psp.connect(name);
   const context = await first.attach(chromium);
   const takeMemory = 'window.kept = Array.from({ length: 24 }, () => new Uint8Array(2 ** 26).fill(1)); 0';
   await Promise.all([once(context.browser(), 'disconnected'), context.pages()[0].evaluate(takeMemory).catch(Boolean)]);

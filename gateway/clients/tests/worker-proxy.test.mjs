@@ -30,7 +30,8 @@ after(async () => {
 
 /** A site that notes from which address each connection comes, and which paths it has served. */
 async function startSite(t) {
-  const [addresses, paths] = [new Set(), new Set()];
+  const addresses = new Set();
+  const paths = new Set();
   const server = createServer(({ url }, response) => {
     paths.add(url);
     response.setHeader('Content-Type', 'text/html').end('<h1>Orders</h1>');
@@ -45,7 +46,9 @@ function filesBelow(folder) {
 }
 
 test('a site sees only the proxy, from agents, checks and repairs', ALWAYS, async (t) => {
-  const [{ proxy, address }, site, name] = [await startHttpProxy(t), await startSite(t), await hosting.store(LOGIN)];
+  const { proxy, address } = await startHttpProxy(t);
+  const site = await startSite(t);
+  const name = await hosting.store(LOGIN);
   const session = `sessions/@${name}`;
   const responses = [await hosting.call('POST', `${session}/connect`, { proxy, url: `${site.url}/agent` })];
   responses.push(await hosting.call('DELETE', `browsers/${responses[0].browserId}`));
@@ -74,7 +77,9 @@ test('a site sees only the proxy, from agents, checks and repairs', ALWAYS, asyn
 });
 
 test('a new proxy ends the running browser after its save, and a dead one opens no other way', RARE, async (t) => {
-  const [socks, site, name] = [await startSocksProxy(t), await startSite(t), await hosting.store(LOGIN)];
+  const socks = await startSocksProxy(t);
+  const site = await startSite(t);
+  const name = await hosting.store(LOGIN);
   const direct = await hosting.connect(t, name, site.url);
   assert.deepEqual([...site.addresses], ['127.0.0.1']);
   await direct.page.evaluate('localStorage.cart = "tea"');
@@ -97,8 +102,11 @@ test('a new proxy ends the running browser after its save, and a dead one opens 
 });
 
 test('a proxy that does not work is an error that names the cause, and starts no browser', RARE, async (t) => {
-  const [http, socks, site] = [await startHttpProxy(t), await startSocksProxy(t), await startSite(t)];
-  const [name, started] = [await hosting.store(LOGIN), await worker.metric('starts_total{result="ok"}')];
+  const http = await startHttpProxy(t);
+  const socks = await startSocksProxy(t);
+  const site = await startSite(t);
+  const name = await hosting.store(LOGIN);
+  const started = await worker.metric('starts_total{result="ok"}');
   const password = randomUUID();
   const fails = async (proxy, cause) => {
     const refusal = await hosting.psp.connect(name, { proxy, url: site.url }).catch((error) => error);

@@ -31,7 +31,9 @@ async function run(t, command, words, port) {
 
 /** Tinyproxy, for HTTP. */
 export async function startHttpProxy(t) {
-  const [port, address, password] = [await freePort(), '127.0.0.9', randomUUID()];
+  const port = await freePort();
+  const address = '127.0.0.9';
+  const password = randomUUID();
   const settings = `Port ${port}\nListen 127.0.0.1\nBind ${address}\nBasicAuth ada ${password}\n`;
   const file = join(folderWith(t, { 'tinyproxy.conf': settings }), 'tinyproxy.conf');
   const stop = await run(t, 'tinyproxy', ['-d', '-c', file], port);
@@ -40,7 +42,9 @@ export async function startHttpProxy(t) {
 
 /** MicroSocks, for SOCKS5. */
 export async function startSocksProxy(t) {
-  const [port, address, password] = [await freePort(), '127.0.0.8', `p@ss:%/${randomUUID()}`];
+  const port = await freePort();
+  const address = '127.0.0.8';
+  const password = `p@ss:%/${randomUUID()}`;
   const words = ['-i', '127.0.0.1', '-p', String(port), '-b', address, '-u', 'ada', '-P', password];
   const stop = await run(t, 'microsocks', words, port);
   return { proxy: { server: `socks5://127.0.0.1:${port}`, username: 'ada', password }, address, stop };

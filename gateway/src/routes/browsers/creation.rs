@@ -45,7 +45,8 @@ async fn is_free(call: &Call, name: &SessionName) -> Result<bool, ApiError> {
 }
 
 async fn create(call: &Call, name: SessionName) -> Result<(), ApiError> {
-    let (access, deadline) = (&call.caller.access, call.deadline(0));
+    let access = &call.caller.access;
+    let deadline = call.deadline(0);
     let key = SessionKey::new(call.caller.tenant, birth::new_session_id(call, None));
     let not_after = call.app.clock.now().plus(deadline.time);
     let op = WriteOp::Put(Blob(Bytes::from_static(EMPTY_LOGIN)));

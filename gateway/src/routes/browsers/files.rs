@@ -59,7 +59,8 @@ fn upload_length(call: &Call) -> Result<u64, ApiError> {
 }
 
 pub(crate) async fn upload(mut call: Call) -> Result<Response, ApiError> {
-    let (name, length) = (upload_name(&call)?, upload_length(&call)?);
+    let name = upload_name(&call)?;
+    let length = upload_length(&call)?;
     let stall = CancellationToken::new();
     let on_stall = stall.clone();
     let chunks = call.take_body().into_data_stream();
@@ -101,7 +102,8 @@ pub(crate) async fn downloads(call: Call) -> Result<Response, ApiError> {
 pub(crate) async fn download(call: Call) -> Result<Response, ApiError> {
     let place = call.app.admission.acquire_watch(call.caller.tenant)?;
     let file = waiting(&call, async {
-        let (group, id) = (Group::of_agents(&call).await?, call.item());
+        let group = Group::of_agents(&call).await?;
+        let id = call.item();
         if !id
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
