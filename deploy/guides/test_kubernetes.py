@@ -49,7 +49,7 @@ def test_commands_name_objects_of_the_chart(workstation: Reader) -> None:
     rendered = render(workstation, "install", *added)
     objects = {f"{it['kind'].lower()}/{it['metadata']['name']}": it for it in yaml.safe_load_all(rendered) if it}
     workloads = set(re.findall(r"(?:statefulset|deployment|cronjob)/[\w-]+", COMMANDS))
-    workloads |= {f"statefulset/{name}" for name in re.findall(r"(?:exec|pod) (\S+)-\d", COMMANDS)}
+    workloads |= {f"statefulset/{name}" for name in re.findall(r"(?:exec -i|exec|pod) (\S+)-\d", COMMANDS)}
     assert workloads and workloads <= objects.keys()
 
     nodes = objects["statefulset/psp-edge"]["spec"]
@@ -61,7 +61,7 @@ def test_commands_name_objects_of_the_chart(workstation: Reader) -> None:
 
 
 def test_pspd_knows_the_options(workstation: Reader) -> None:
-    commands = re.findall(r"\bpspd .*", COMMANDS)
+    commands = re.findall(r"\bk?(pspd [a-z].*)", COMMANDS)
     assert commands
     for command in commands:
         workstation.run(f"{command.replace(' ID', ' 5')} --help")

@@ -31,6 +31,7 @@ tlsSecret: ""
 
 # TLS on the nodes' admin port: true, false or auto. With auto, `helm install` turns it on, and `helm upgrade` keeps
 # what the release has. `helm template` and Argo CD cannot tell a new release from an old one, so there auto is false.
+# Named operators need no value: see "Add operators" in docs/operate/kubernetes.md.
 adminTls: auto
 
 # The addresses that clients discover, each a URL or a list: see docs/operate/public-addresses.md.

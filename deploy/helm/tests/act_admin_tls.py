@@ -5,11 +5,11 @@ import shlex
 from functools import partial
 
 from control_plane import until
-from guide import block, follow
+from guide import FIRST, block, follow
 from kubelet import get
 from stage import NAME, Stage, refusal
 
-FIRST = f"{NAME}-0"
+FORWARDED = "Connect without entering a pod"
 
 
 def schemes(stage: Stage) -> set[str]:
@@ -57,9 +57,9 @@ def an_upgrade_keeps_tls_and_a_pod_joins_with_it(stage: Stage) -> None:
 
 def the_audit_log_names_an_operator(stage: Stage) -> None:
     """The pod's network stands in for the guide's forwarded port."""
-    follow(stage, block("Add operators"))
+    follow(stage, block("Add operators") + block(FORWARDED))
     network = stage.machines.pod(FIRST).sandbox.network
-    commands = shlex.quote(block("Add operators", number=3))
+    commands = shlex.quote(block(FORWARDED, number=3))
     follow(stage, f"nsenter --net=/run/netns/{network} bash -ec {commands}")
     records = json.loads(stage.pspd_in(FIRST, "audit", "ls", "--output=json"))["records"]
     assert [record["what"] for record in records if record["by"] == "operator alice"] == ["tenant.make"]

@@ -3,9 +3,9 @@
 import json
 import subprocess
 
-from act_guide import FIRST, the_chart_is_installed, write_values
+from act_guide import the_chart_is_installed, write_values
 from control_plane import ADDRESS, CORE, NAMESPACE, run, until
-from guide import block, follow
+from guide import FIRST, as_operator, block, follow
 from kubelet import get
 from stage import NAME, ROOT, Stage
 
@@ -65,8 +65,9 @@ def the_pods_take_a_backup(stage: Stage) -> None:
     """It passes a drill with the copy of the master key."""
     follow(stage, block("Backups"))
     schedule(stage)
-    assert "yes" in follow(stage, block("Backups", number=2))
-    follow(stage, block("Backups", number=3))
+    follow(stage, block("Add operators"))
+    assert "yes" in as_operator(stage, block("Backups", number=2))
+    as_operator(stage, block("Backups", number=3))
 
 
 def the_namespace_is_lost(stage: Stage) -> None:
@@ -82,14 +83,15 @@ def a_new_cluster_is_restored(stage: Stage) -> None:
     """Only the bucket, the master key and the tenant's key have survived."""
     write_values(stage, block(RESTORE, "yaml"))
     follow(stage, block(RESTORE) + block("Install"))
+    follow(stage, block("Add operators"))
     assert "acme" not in stage.pspd_in(FIRST, "tenant", "ls")
-    assert "acme" in follow(stage, block(RESTORE, number=2))
+    assert "acme" in as_operator(stage, block(RESTORE, number=2))
     assert COOKIE in as_tenant(stage, "pspd session load shop --format cookie-header --url https://shop.example/")
 
 
 def backups_resume(stage: Stage) -> None:
     """The values keep the old master key."""
-    follow(stage, block(RESTORE, number=3))
+    as_operator(stage, block(RESTORE, number=3))
     master_key, _ = block(RESTORE, "yaml").splitlines()
     schedule(stage, master_key)
 

@@ -38,10 +38,11 @@ ACTS: dict[str, Sequence[Scene]] = {
     "admin-tls": act_admin_tls.SCENES,
     "lifecycle": act_lifecycle.SCENES,
     "guide": act_guide.SCENES,
+    "guide-apply": act_guide.BY_APPLY,
     "backups": act_backups.SCENES,
 }
 WITHOUT_MACHINES = {"migration"}
-WITHOUT_LOAD = {"migration", "guide", "backups"}
+WITHOUT_LOAD = {"migration", "guide", "guide-apply", "backups"}
 
 
 def the_control_plane_starts(stage: Stage) -> None:

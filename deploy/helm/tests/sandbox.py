@@ -190,10 +190,14 @@ class Sandbox:
             if process := self.first_process():
                 os.kill(process, number)
 
+    def exec_prefix(self) -> list[str]:
+        """The start of a command that runs in the container."""
+        enter = ["nsenter", f"--target={self.first_process()}", "--mount", "--net", "--pid", "--root", "--wd"]
+        return [*enter, *self.as_its_user()]
+
     def execute(self, *command: str) -> str:
         """Runs a command in the container, as `kubectl exec` does."""
-        enter = ["nsenter", f"--target={self.first_process()}", "--mount", "--net", "--pid", "--root", "--wd"]
-        return run(*enter, *self.as_its_user(), *command)
+        return run(*self.exec_prefix(), *command)
 
     def destroy(self) -> None:
         """Takes the address away. The log stays."""
