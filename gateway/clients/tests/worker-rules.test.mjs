@@ -3,6 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isPublic, policyOf } from '../js/dist/worker/addresses.js';
+import { AllowedHosts } from '../js/dist/worker/allowed-hosts.js';
+import { Contacts } from '../js/dist/worker/contacts.js';
 import { routeOf } from '../js/dist/worker/store.js';
 
 const to = (address, port = 443, host = 'shop.example') => ({ host, address, port });
@@ -43,4 +45,26 @@ test('the store proxy passes only routes of the leased login', () => {
     'workers/lease', 'sessions', 'sessions/other', 'sessions/@other', 'sessions/own/keys', 'sessions/own/connect',
     'sessions/own/lock/..', 'sessions/own/lock/%2e%2e', 'sessions/own/lock/a\\..\\..', 'sessions/own/../other',
   ]) assert.equal(route(rest), undefined, rest);
+});
+
+test('allowed hosts match whole names, and only a later list replaces them', () => {
+  const list = new AllowedHosts();
+  assert.ok(list.allows('any.example'));
+  list.update({ version: 2, hosts: ['Shop.example', '*.cdn.example', '11.0.0.1', '[2600::1]'] });
+  const allowed = ['shop.example', 'shop.example.', 'a.cdn.example', 'a.b.cdn.example', '11.0.0.1', '2600::1'];
+  assert.deepEqual(allowed.filter((host) => list.allows(host)), allowed);
+  const refused = ['www.shop.example', 'myshop.example', 'shop.example.net', 'cdn.example', 'mycdn.example', ''];
+  assert.deepEqual(refused.filter((host) => list.allows(host)), []);
+  assert.equal(list.update({ version: 1, hosts: null }), false);
+  assert.ok(list.update({ version: 3, hosts: [] }) && !list.allows('shop.example'));
+  assert.ok(list.update({ version: 4, hosts: null }) && list.allows('any.example'));
+});
+
+test('a flood of hosts displaces neither the earlier ones nor those of the other kind', () => {
+  const contacts = new Contacts();
+  for (let index = 0; index < 300; index++) contacts.note(`${index}.example`, 'refused');
+  contacts.note('0.example', 'refused');
+  contacts.note('shop.example', 'contacted');
+  const { contacted, refused, omitted } = contacts.report;
+  assert.deepEqual([contacted.length, refused.length, refused[0].connections, omitted], [1, 256, 2, 44]);
 });

@@ -6,6 +6,8 @@ import { type LookupFunction, type Socket, connect, isIP } from 'node:net';
 import { openTunnel, proxyFor } from '../proxies.js';
 import { ignore } from '../tabs.js';
 import { type Policy, SMTP_PORT } from './addresses.js';
+import type { AllowedHosts } from './allowed-hosts.js';
+import type { Contacts } from './contacts.js';
 import { splice } from './http.js';
 import { type Dial, type Endpoint, type LoginProxy, authorityOf } from './login-proxy.js';
 import type { Resolve } from './names.js';
@@ -62,21 +64,35 @@ export function dialer(admits: Policy, resolve: Resolve): Dial {
   return async (endpoint, signal) => {
     const addresses = (await resolve(endpoint.host)).filter((address) => admits({ ...endpoint, address }));
     if (addresses.length === 0) return undefined;
+    signal.throwIfAborted();
     return (await connectTo(endpoint, addresses, signal)).on('error', ignore);
   };
+}
+
+/** What applies to the connections of one sandbox. */
+export interface EgressRules {
+  dial: Dial;
+  /** With it, no connection goes to a site directly, and the worker resolves no site's name. */
+  proxy?: LoginProxy;
+  allowedHosts: AllowedHosts;
+  contacts: Contacts;
+  /** Called when the worker's own rules refuse an address. */
+  onRefusal: (destination: string) => void;
 }
 
 /** The proxy of one sandbox. */
 export class Egress {
   /** The connections that are being made. A client can leave before that ends, and so evade its limit of sockets. */
   #pending = 0;
+  /** The host of each client that has named an allowed one. */
+  readonly #hosts = new Map<Socket, string>();
 
-  constructor(
-    private readonly dial: Dial,
-    /** With it, no connection goes to a site directly, and the worker resolves no site's name. */
-    private readonly proxy: LoginProxy | undefined,
-    private readonly onRefusal: (destination: string) => void,
-  ) {}
+  constructor(private readonly rules: EgressRules) {}
+
+  /** Closes the connections to hosts that are no longer allowed, also those that are still being made. */
+  closeDisallowed(): void {
+    for (const [client, host] of this.#hosts) if (!this.rules.allowedHosts.allows(host)) client.destroy();
+  }
 
   /** Serves one connection. It never throws. */
   async serve(client: Socket): Promise<void> {
@@ -86,15 +102,20 @@ export class Egress {
     const limit = setTimeout(() => client.destroy(), CONNECT_TIMEOUT_MS).unref();
     client.once('close', () => {
       clearTimeout(limit);
+      this.#hosts.delete(client);
       closed.abort();
     });
     try {
       await nextMessage(client, closed.signal);
       client.write(Buffer.from([VERSION, NO_AUTHENTICATION]));
       const endpoint = parseRequest(await nextMessage(client, closed.signal));
-      const site = await this.#open(endpoint, closed.signal);
+      // The list comes before the lookup, because a name alone can carry data to a DNS server.
+      const isAllowed = this.rules.allowedHosts.allows(endpoint.host);
+      this.rules.contacts.note(endpoint.host, isAllowed ? 'contacted' : 'refused');
+      if (isAllowed && !client.destroyed) this.#hosts.set(client, endpoint.host);
+      const site = isAllowed && (await this.#open(endpoint, closed.signal));
       if (!site) {
-        this.onRefusal(authorityOf(endpoint));
+        if (isAllowed) this.rules.onRefusal(authorityOf(endpoint));
         return void client.end(reply(REPLY.refused)).resume();
       }
       clearTimeout(limit);
@@ -108,7 +129,8 @@ export class Egress {
   }
 
   async #open(site: Endpoint, signal: AbortSignal): Promise<Socket | undefined> {
-    if (!this.proxy) return this.dial(site, signal);
-    return site.port === SMTP_PORT ? undefined : this.proxy.open(site, this.dial, signal);
+    const { dial, proxy } = this.rules;
+    if (!proxy) return dial(site, signal);
+    return site.port === SMTP_PORT ? undefined : proxy.open(site, dial, signal);
   }
 }

@@ -6,7 +6,9 @@ import { aborted } from '../cli/signals.js';
 import { say } from '../cli/terminal.js';
 import { identityOf } from '../identity.js';
 import type { Identity } from '../types.js';
+import { AllowedHosts, type HostList } from './allowed-hosts.js';
 import type { Cluster } from './cluster.js';
+import { Contacts } from './contacts.js';
 import { Egress } from './egress.js';
 import { ask, passOn } from './forward.js';
 import { type Call, HttpError, readJson } from './http.js';
@@ -47,6 +49,7 @@ export class LeasedBrowser {
   readonly ended: Promise<void>;
   /** Resolves when the browser is ready or has ended. */
   readonly started: Promise<void>;
+  readonly contacts = new Contacts();
   groups: string[] = [];
   /** That of an agents' browser, once it is ready. */
   identity?: Identity;
@@ -55,6 +58,8 @@ export class LeasedBrowser {
   readonly #ready = new AbortController();
   readonly #timers: NodeJS.Timeout[] = [];
   readonly #logged = new Set<string>();
+  readonly #allowedHosts = new AllowedHosts();
+  #egress?: Egress;
   /** For the agent that closes the last group. */
   #warnings: string[] = [];
 
@@ -95,6 +100,13 @@ export class LeasedBrowser {
     this.sandbox.send({ type: 'end', text });
     if (reason === 'deleted') this.#after(FAREWELL_MS, () => this.sandbox.kill(text));
     else this.#after(SAVE_TIMEOUT_MS, () => this.sandbox.kill('The last save did not finish in time.'));
+  }
+
+  /** Applies the allowed hosts of an offer, unless the browser has a later version of them. */
+  allow(list: HostList | undefined): void {
+    if (!list || !this.#allowedHosts.update(list)) return;
+    this.#egress?.closeDisallowed();
+    this.sandbox.send({ type: 'hosts', list });
   }
 
   /** Ends the browser as soon as it has no client. */
@@ -158,10 +170,12 @@ export class LeasedBrowser {
   /** The network opens only with the meter, so a sandbox gains nothing by hiding that it is ready. */
   #begin(): void {
     const { counters, dial } = this.shared;
-    const egress = new Egress(dial, this.proxy, (destination) => {
+    const onRefusal = (destination: string) => {
       counters.egressRefused++;
       this.#logOnce(`refused a connection to ${destination}. --allow admits a private address.`);
-    });
+    };
+    const { proxy, contacts } = this;
+    const egress = (this.#egress = new Egress({ dial, proxy, allowedHosts: this.#allowedHosts, contacts, onRefusal }));
     this.sandbox.handlers.egress = (socket) => void egress.serve(socket);
     this.lease.startMeter();
     counters.starts.ok++;

@@ -1,6 +1,7 @@
 // What the worker and a sandbox tell each other: one JSON object a line, on the sandbox's standard input and output.
 
 import type { Identity } from '../types.js';
+import type { HostList } from './allowed-hosts.js';
 
 /** The worker's sockets, which each sandbox has in `SOCKET_FOLDER`. */
 export const SOCKETS = ['requests', 'store', 'egress'] as const;
@@ -31,6 +32,8 @@ export type Order =
   | { type: 'test'; canary: Canary }
   /** `password` opens the store proxy of this sandbox only. `options` are those of `connect`. */
   | { type: 'begin'; purpose: Purpose; password: string; options: Record<string, unknown> }
+  /** The sandbox uses the list only to explain a refusal. */
+  | { type: 'hosts'; list: HostList }
   /** Open one connection to the socket `requests`. */
   | { type: 'dial' }
   /** End as soon as there is no client. */

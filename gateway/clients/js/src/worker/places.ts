@@ -1,5 +1,7 @@
 // The worker's places for browsers, and the routes by which gateways fill and use them.
 
+import { hostListOf } from './allowed-hosts.js';
+import type { Contacts } from './contacts.js';
 import { type Call, HttpError, readJson } from './http.js';
 import type { Installation } from './installation.js';
 import { LeasedBrowser, type Shared } from './leased-browser.js';
@@ -11,14 +13,17 @@ import type { Spares } from './spares.js';
 /** Longer than a lease's token lasts, so a delayed request cannot start a second browser for a login. */
 const REMEMBER_MS = 600_000;
 const MAX_REMEMBERED = 100_000;
-/** An older worker ignores the proxy of an offer, and lacks this field. */
-const ADMITTED = { proxies: true };
+/** The ended browsers whose hosts a gateway can still fetch. */
+const MAX_ENDED_CONTACTS = 256;
+/** An older worker ignores these parts of an offer, and lacks these fields. */
+const FEATURES = { proxies: true, allowedHosts: true };
 
 /** The browsers of one worker. */
 export class Places {
   readonly #browsers = new Map<string, LeasedBrowser>();
   /** The leases that have ended or were refused, the oldest first. */
   readonly #gone = new Map<string, { status: number; message: string; at: number }>();
+  readonly #endedContacts = new Map<string, Contacts>();
   #isDraining = false;
 
   constructor(
@@ -28,7 +33,7 @@ export class Places {
 
   /** The response to `GET /status`. */
   get status() {
-    return { places: this.count, browsers: this.#browsers.size, draining: this.#isDraining, proxies: true };
+    return { places: this.count, browsers: this.#browsers.size, draining: this.#isDraining, ...FEATURES };
   }
 
   /** Serves a request from the tunnel. */
@@ -39,6 +44,8 @@ export class Places {
     if (!id) throw new HttpError(404, 'The worker has no such route.');
     if (!path && method === 'PUT') return this.#admit(id, await readJson(call.request));
     const browser = this.#browsers.get(id);
+    const contacts = browser?.contacts ?? this.#endedContacts.get(id);
+    if (contacts && path === '/hosts') return contacts.report;
     if (browser) return path ? browser.handle(path, call) : { groups: browser.groups };
     const { status = 404, message = 'The browser has ended.' } = this.#gone.get(id) ?? {};
     throw new HttpError(path ? status : 404, message);
@@ -67,12 +74,14 @@ export class Places {
       throw new HttpError(400, 'A browser needs a token, a session and a known purpose. Update the worker.');
     }
     const proxy = LoginProxy.of(offer.proxy);
+    const hosts = hostListOf(offer.allowedHosts);
     if (!this.#browsers.has(id) && !this.#gone.has(id)) await proxy?.verify(this.parts.dial);
     const running = this.#browsers.get(id);
+    running?.allow(hosts);
     if (running && !LoginProxy.areEqual(running.proxy, proxy)) {
       running.end('proxy', "The login's proxy has changed. Connect again.");
     }
-    if (running && !running.ending) return ADMITTED;
+    if (running && !running.ending) return FEATURES;
     // The login's next browser must load what this one is still saving.
     if (running) await running.ended;
     if (running || this.#gone.has(id)) throw new HttpError(410, 'This lease has ended.');
@@ -83,13 +92,16 @@ export class Places {
     const { spares, installation } = this.parts;
     const sandbox = purpose === 'agents' ? spares.take() : new Sandbox(installation);
     const browser = new LeasedBrowser({ id, token, session, purpose, proxy, options }, sandbox, this.parts);
+    browser.allow(hosts);
     this.#browsers.set(id, browser);
     if (purpose === 'agents') void browser.started.then(() => spares.refill(browser.identity));
     void browser.ended.then(() => {
       this.#browsers.delete(id);
       this.#remember(id, browser.refusal);
+      const [oldest = ''] = this.#endedContacts.set(id, browser.contacts).keys();
+      if (this.#endedContacts.size > MAX_ENDED_CONTACTS) this.#endedContacts.delete(oldest);
     });
-    return ADMITTED;
+    return FEATURES;
   }
 
   #remember(id: string, { status, message }: HttpError): void {

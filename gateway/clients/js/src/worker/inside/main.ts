@@ -12,7 +12,7 @@ import { IdleTimer, dismiss } from './clients.js';
 import { proveIsolation } from './isolation.js';
 import { Launcher } from './launcher.js';
 import { Login } from './login.js';
-import { bridge, dial, notify } from './outside.js';
+import { allowedHosts, bridge, dial, notify } from './outside.js';
 import type { Service } from './service.js';
 
 const IDLE_MS = 60_000;
@@ -50,6 +50,7 @@ function begin({ purpose, options }: Extract<Order, { type: 'begin' }>, launcher
   service.run(end.signal).then(() => process.exit(0), fail);
   return (order) => {
     if (order.type === 'dial') server.emit('connection', dial('requests'));
+    else if (order.type === 'hosts') allowedHosts.update(order.list);
     else if (order.type === 'drain') {
       isDraining = true;
       idle.restart(DRAINING_IDLE_MS);

@@ -6,8 +6,12 @@ import { newest } from '../../playwright.js';
 import { SessionApi } from '../../sharing/api.js';
 import { ignore } from '../../tabs.js';
 import { Transport } from '../../transport.js';
+import { AllowedHosts } from '../allowed-hosts.js';
 import { splice } from '../http.js';
 import { LOGIN_NAME, type Notice, SOCKET_FOLDER, type SocketName } from '../messages.js';
+
+/** A copy of the list that the worker enforces. */
+export const allowedHosts = new AllowedHosts();
 
 /** Tells the worker. Node.js writes to this pipe synchronously, so the process may exit next. */
 export function notify(notice: Notice): void {

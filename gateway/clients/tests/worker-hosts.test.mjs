@@ -1,0 +1,115 @@
+// A login's allowed hosts, against a second server and the worker's resolver.
+
+import assert from 'node:assert/strict';
+import { createSocket } from 'node:dgram';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { WebSocketServer } from '../js/node_modules/ws/wrapper.mjs';
+import { ALWAYS, until } from './program/commands.mjs';
+import { listen } from './worker/hosting.mjs';
+import { groupOf, startScriptedGateway } from './worker/scripted-gateway.mjs';
+
+/** Each has a host of its own, so that the list of refused hosts shows that the page has tried it. */
+const WAYS = ['image', 'frame', 'socket', 'worker', 'prefetch', 'fetch', 'beacon', 'rtc', 'popup', 'redirect', 'tab'];
+const folder = mkdtempSync(join(tmpdir(), 'psp-names-'));
+const NAMES_LOG = join(folder, 'names');
+let gateway;
+
+before(async () => {
+  // The worker's own rules admit the second server, so only the login's list keeps browsers from it.
+  gateway = await startScriptedGateway({ args: ['--allow', '127.0.0.1'], env: { NAMES_LOG } });
+});
+
+after(async () => {
+  await gateway?.stop();
+  rmSync(folder, { recursive: true });
+});
+
+const leakingPage = (port) => `<link rel="dns-prefetch" href="//dns.other.test">
+<link rel="preconnect" href="http://preconnect.other.test:${port}">
+<link rel="prefetch" href="http://prefetch.other.test:${port}/">
+<img src="http://image.other.test:${port}/"><img src="http://127.0.0.1:${port}/"><img src="/redirect">
+<iframe src="http://frame.other.test:${port}/"></iframe><script>
+  new WebSocket('ws://socket.other.test:${port}');
+  new Worker(URL.createObjectURL(new Blob(['fetch("http://worker.other.test:${port}/")'])));
+  fetch('http://fetch.other.test:${port}/');
+  navigator.sendBeacon('http://beacon.other.test:${port}/', 'data');
+  open('http://popup.other.test:${port}/');
+  const urls = ['stun:127.0.0.1:${port}', 'stun:stun.other.test:${port}', 'turn:turn.other.test:${port}?transport=tcp'];
+  const peer = new RTCPeerConnection({ iceServers: [{ urls, username: 'a', credential: 'b' }] });
+  peer.createDataChannel('data');
+  // WebRTC finds no network interface, and so does not even ask the proxy.
+  peer.setLocalDescription().then(() => setTimeout(() => fetch('http://rtc.other.test:${port}/'), 2000));
+</script>`;
+
+const open = (browser, key, url) => browser.send(`PUT /groups/${groupOf(key)}`, { url });
+const hostsOf = async (browser, kind) => (await browser.send('GET /hosts')).json[kind].map(({ host }) => host);
+
+test('a second server and the resolver see nothing of a browser with allowed hosts', ALWAYS, async (t) => {
+  const other = await listen(t);
+  const datagrams = createSocket('udp4').on('message', () => other.connections++);
+  await once(datagrams.bind(other.port, '127.0.0.1'), 'listening');
+  t.after(() => datagrams.close());
+  const shop = createServer(({ url }, response) => {
+    if (url === '/redirect') response.writeHead(302, { Location: `http://redirect.other.test:${other.port}/` }).end();
+    else response.setHeader('Content-Type', 'text/html').end(leakingPage(other.port));
+  });
+  const { port } = await listen(t, shop);
+  const allowedHosts = { version: 1, hosts: ['shop.test'] };
+  const browser = await gateway.lease(t, await gateway.hosting.store(), { allowedHosts });
+  assert.ok(browser.admitted.json.allowedHosts && (await gateway.send('GET /status')).json.allowedHosts);
+
+  await open(browser, 'first', `http://shop.test:${port}/`);
+  await open(browser, 'second', `http://tab.other.test:${other.port}/`);
+  await until('the page has tried every way', async () => {
+    const refused = await hostsOf(browser, 'refused');
+    const tried = ['127.0.0.1', ...WAYS.map((way) => `${way}.other.test`)];
+    assert.deepEqual(
+      tried.filter((host) => !refused.includes(host)),
+      [],
+    );
+    return true;
+  });
+  await browser.close();
+  assert.equal(other.connections, 0);
+  assert.deepEqual([...new Set(readFileSync(NAMES_LOG, 'utf8').trim().split('\n'))], ['shop.test']);
+  assert.deepEqual(await hostsOf(browser, 'contacted'), ['shop.test']);
+  assert.doesNotMatch(gateway.worker.output(), /other\.test/);
+});
+
+test('a changed list reaches a running browser, and closes what it no longer allows', ALWAYS, async (t) => {
+  const page = `<script>
+    const connect = (host) => new WebSocket('ws://' + host + ':' + location.port).onclose = () => connect(host);
+    ['shop.test', 'chat.test'].forEach(connect);
+  </script>`;
+  const server = createServer((_, response) => response.setHeader('Content-Type', 'text/html').end(page));
+  const sockets = { 'shop.test': [], 'chat.test': [] };
+  new WebSocketServer({ server }).on('connection', (socket, { headers }) => {
+    sockets[headers.host.split(':')[0]].push(socket);
+  });
+  const { port } = await listen(t, server);
+  const browser = await gateway.lease(t, await gateway.hosting.store());
+  await open(browser, 'first', `http://shop.test:${port}/`);
+  await until('both are connected', () => Object.values(sockets).every(({ length }) => length === 1));
+
+  const closed = once(sockets['chat.test'][0], 'close');
+  await browser.offer({ allowedHosts: { version: 2, hosts: ['shop.test'] } });
+  await closed;
+  // Neither a delayed offer, nor that of an older gateway, nor an invalid one lifts the list.
+  await browser.offer({ allowedHosts: { version: 1, hosts: null } });
+  await browser.offer();
+  for (const hosts of [['*'], ['*.0.0.1'], ['http://chat.test'], 'chat.test', undefined]) {
+    assert.equal((await browser.offer({ allowedHosts: { version: 3, hosts } })).status, 400);
+  }
+  await open(browser, 'second', `http://late.test:${port}/`);
+  assert.ok((await hostsOf(browser, 'refused')).includes('late.test'));
+  assert.equal(sockets['chat.test'].length, 1);
+
+  await browser.offer({ allowedHosts: { version: 3, hosts: ['*.test'] } });
+  await until('the page has connected again', () => sockets['chat.test'].length === 2);
+  assert.equal(sockets['shop.test'].length, 1);
+});
