@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { WebSocketServer } from '../js/node_modules/ws/wrapper.mjs';
 import { ALWAYS, until } from './program/commands.mjs';
+import { agentAt } from './worker/agent-routes.mjs';
 import { listen } from './worker/hosting.mjs';
 import { groupOf, startScriptedGateway } from './worker/scripted-gateway.mjs';
 
@@ -74,6 +75,9 @@ test('a second server and the resolver see nothing of a browser with allowed hos
     );
     return true;
   });
+  for (const url of [`http://call.other.test:${other.port}/`, `http://shop.test:${port}/redirect`]) {
+    assert.equal((await agentAt(browser, 'third').fetch(url)).status, 403);
+  }
   await browser.close();
   assert.equal(other.connections, 0);
   assert.deepEqual([...new Set(readFileSync(NAMES_LOG, 'utf8').trim().split('\n'))], ['shop.test']);

@@ -5,6 +5,7 @@ import type { PSP } from '../client.js';
 import { NotLoggedInError, hasCode } from '../errors.js';
 import { identityOf } from '../identity.js';
 import { PROGRAM } from '../program.js';
+import type { ApiCall } from '../sharing/adapter.js';
 import type { Agent } from '../sharing/agent.js';
 import type { SessionApi, Sites, Snapshot } from '../sharing/api.js';
 import { changes } from '../sharing/changes.js';
@@ -48,6 +49,10 @@ export interface Keeper {
   settle: () => Promise<void>;
   /** The hosts whose changes a save would include now. */
   savedHosts: () => HostFilter;
+  /** Sends a request that is not the browser's, in a turn if it needs one. */
+  call: (call: ApiCall) => Promise<void>;
+  /** The stored login, as of its latest change. */
+  stored: () => Snapshot;
   clearing: Clearing;
 }
 
@@ -58,12 +63,14 @@ export interface Hosting {
   attendance: { lastAt: number };
 }
 
-function keeperOf(agent: Agent): Keeper {
+function keeperOf(agent: Agent, stored: () => Snapshot, onCall: () => void): Keeper {
   return {
     save: () => agent.checkpoint(),
     closeTabs: (tabs, close) => agent.closeTabs(tabs, close),
     settle: () => agent.adapter.engine.settled(),
     savedHosts: () => agent.savedHosts,
+    call: (call) => agent.adapter.engine.call(call).finally(onCall),
+    stored,
     clearing: agent.clearing,
   };
 }
@@ -79,6 +86,8 @@ function problemAt(sites: Sites, site: string): string | undefined {
 export class KeptLogin {
   /** The problems that the person was told of. */
   #told: string[] = [];
+  /** Leads to a save, as a page's request does. */
+  #noteRequest: () => void = ignore;
 
   private constructor(
     private readonly psp: PSP,
@@ -151,7 +160,8 @@ export class KeptLogin {
       begun.abort();
       void this.#follow(lent, ended.signal);
       void this.#saveAfterRequests(lent, ended.signal);
-      await Promise.race([work(keeperOf(lent.agent as Agent)), aborted(signal), closed]).finally(() => ended.abort());
+      const keeper = keeperOf(lent.agent as Agent, () => this.snapshot, () => this.#noteRequest());
+      await Promise.race([work(keeper), aborted(signal), closed]).finally(() => ended.abort());
     });
     await unlessCancelled(Promise.race([using, aborted(begun.signal)]), signal);
     await using;
@@ -208,10 +218,12 @@ export class KeptLogin {
   async #saveAfterRequests({ agent, context }: Lent, signal: AbortSignal): Promise<void> {
     let wake = ignore as () => void;
     let requestedAt = -Infinity;
-    context.on('request', (request) => {
-      if (isForReading(request.url())) return;
+    this.#noteRequest = () => {
       requestedAt = performance.now();
       wake();
+    };
+    context.on('request', (request) => {
+      if (!isForReading(request.url())) this.#noteRequest();
     });
     signal.addEventListener('abort', () => wake());
     for (let savedAt = -Infinity; !signal.aborted;) {

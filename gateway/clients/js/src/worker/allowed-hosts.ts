@@ -30,7 +30,7 @@ export function hostListOf(given: unknown): HostList | undefined {
   const { version, hosts } = given as Record<string, unknown>;
   const areValid = hosts === null || (Array.isArray(hosts) && hosts.length <= MAX_HOSTS && hosts.every(isValid));
   if (Number.isSafeInteger(version) && areValid) return { version, hosts } as HostList;
-  const wanted = `a whole \`version\`, and \`hosts\`: null, or up to ${MAX_HOSTS} such as shop.example or *.shop.example`;
+  const wanted = `a \`version\`, and \`hosts\`: null, or up to ${MAX_HOSTS} such as shop.example or *.shop.example`;
   throw new HttpError(400, `\`allowedHosts\` is invalid. Give ${wanted}.`);
 }
 

@@ -15,6 +15,9 @@ const SYSTEM = [
   '/etc/alternatives', '/etc/chromium.d', '/etc/fonts', '/etc/ld.so.cache', '/var/cache/fontconfig',
 ];
 const POLICY_FOLDERS = ['/etc/chromium', '/etc/opt/chrome', '/etc/opt/chrome_for_testing', '/etc/opt/edge'];
+const POLICY_PATH = 'policies/managed/psp-edge.json';
+/** Where a sandbox finds the browser's policies. */
+export const POLICY_FILE = `${POLICY_FOLDERS[0]}/${POLICY_PATH}`;
 /** Turns off what the browser would send or store without a page asking for it. */
 const POLICIES = {
   AutofillAddressEnabled: false,
@@ -77,7 +80,7 @@ export function spawnSandbox(installation: Installation, folder: string): ChildP
     ...mounts.flatMap(readOnly),
     ...links.flatMap(([path, real]) => ['--symlink', real, path]),
     ...SOCKETS.flatMap((name) => ['--ro-bind', join(folder, name), join(SOCKET_FOLDER, name)]),
-    ...POLICY_FOLDERS.flatMap((path) => ['--ro-bind', policies, join(path, 'policies/managed/psp-edge.json')]),
+    ...POLICY_FOLDERS.flatMap((path) => ['--ro-bind', policies, join(path, POLICY_PATH)]),
     // Both are in memory, and have no size limit.
     '--remount-ro', '/dev', '--remount-ro', '/', '--chdir', '/',
     ...(libraries ? ['--setenv', 'LD_LIBRARY_PATH', libraries] : []),

@@ -4,9 +4,11 @@
 import { type IncomingMessage, request as httpRequest } from 'node:http';
 import type { Socket } from 'node:net';
 import { pipeline } from 'node:stream/promises';
+import { activityHeaders } from './activity.js';
 import { type Call, HttpError, headersLike, readJson, splice } from './http.js';
 
-const REQUEST_HEADERS = /^(content-length|psp-(viewer|options)|sec-websocket-(key|version))$/;
+const REQUEST_HEADERS =
+  /^(content-length|psp-(viewer|options)|mcp-(protocol-version|method|name)|sec-websocket-(key|version))$/;
 const UPGRADE = { Connection: 'Upgrade', Upgrade: 'websocket' };
 /** Otherwise a sandbox that refuses an upload would close the connection before its response is read. */
 const KEEP_ALIVE = { Connection: 'keep-alive' };
@@ -43,5 +45,6 @@ export async function passOn(reply: IncomingMessage, { request, response, socket
     return splice(socket, reply.socket);
   }
   const type = request.url?.includes('/downloads/') ? 'application/octet-stream' : 'application/json';
-  await pipeline(reply, response.writeHead(200, { 'Content-Type': type, ...headersLike(reply, /^content-length$/) }));
+  const headers = { 'Content-Type': type, ...headersLike(reply, /^content-length$/), ...activityHeaders(reply) };
+  await pipeline(reply, response.writeHead(200, headers));
 }

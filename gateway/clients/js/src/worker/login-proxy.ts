@@ -53,7 +53,7 @@ function withLength(text: string): Buffer {
 }
 
 /** RFC 1928 and 1929. The proxy resolves the name. */
-async function openSocksTunnel(socket: Socket, proxy: URL, { host, port }: Endpoint): Promise<Socket> {
+export async function openSocksTunnel(socket: Socket, proxy: URL, { host, port }: Endpoint): Promise<Socket> {
   const methods = proxy.username ? [SOCKS.anonymous, SOCKS.password] : [SOCKS.anonymous];
   socket.write(Buffer.from([SOCKS.version, methods.length, ...methods]));
   const [version, method] = await read(socket, 2);

@@ -39,11 +39,18 @@ export interface Browser {
 /** Logs a failed save that no request waits for. The next save includes its changes. */
 export const warnOfUnsaved = () => notify({ type: 'unsaved' });
 
+const targets = new WeakMap<Page, string>();
+
+/** The id of a page's target. It is empty if the page has closed, or the browser has not responded in time. */
 async function targetOf(page: Page): Promise<string> {
-  const session = await page.context().newCDPSession(page);
-  const { targetInfo } = await session.send('Target.getTargetInfo');
-  session.detach().catch(ignore);
-  return targetInfo.targetId;
+  const lookUp = async () => {
+    const session = await page.context().newCDPSession(page);
+    const { targetInfo } = await session.send('Target.getTargetInfo');
+    session.detach().catch(ignore);
+    targets.set(page, targetInfo.targetId);
+  };
+  if (!targets.has(page)) await bounded(lookUp()).catch(ignore);
+  return targets.get(page) ?? '';
 }
 
 async function protocolOf({ address }: Launched): Promise<object> {
@@ -73,6 +80,27 @@ export class Group implements Owner {
     return (this.#opened ??= this.#ensureTab().then(async () => {
       if (url) await (await this.#emptyPage()).goto(url, { timeout, waitUntil: 'domcontentloaded' }).catch(ignore);
     }));
+  }
+
+  /** The group's tabs, as far as Playwright lists them yet. */
+  async pages(): Promise<Page[]> {
+    const pages = this.browser.launched.context.pages();
+    const ids = await Promise.all(pages.map(targetOf));
+    return pages.filter((_, index) => this.tabs.has(ids[index] ?? ''));
+  }
+
+  /** Opens a further empty tab. */
+  async addPage(): Promise<Page> {
+    const tab = await this.#queue.run(() => this.#addTab());
+    return this.#emptyPage((target) => target === tab);
+  }
+
+  /** Closes one tab, as soon as that loses no rotation. */
+  async closePage(page: Page): Promise<void> {
+    const [{ keeper, launched }, targetId] = [this.browser, await targetOf(page)];
+    await keeper.closeTabs([targetId], async () => {
+      await Promise.all([page.waitForEvent('close'), launched.session.send('Target.closeTarget', { targetId })]);
+    });
   }
 
   /** Serves a CDP client until it disconnects. `onCommand` sees each command before the browser does. */
@@ -147,25 +175,26 @@ export class Group implements Owner {
 
   #ensureTab(): Promise<void> {
     return this.#queue.run(async () => {
-      if (this.#isClosed) throw new HttpError(404, 'The browser was closed.');
-      if (this.tabs.size > 0) return;
-      const { launched } = this.browser;
-      const { spareTab, session } = launched;
-      launched.spareTab = undefined;
-      this.tabs.add(spareTab ?? (await bounded(openWindow(session), TAB_WAIT_MS)));
+      if (this.#isClosed || this.tabs.size === 0) await this.#addTab();
     });
   }
 
+  /** Call it only in the queue, so that `close` misses no tab. */
+  async #addTab(): Promise<string> {
+    if (this.#isClosed) throw new HttpError(404, 'The browser was closed.');
+    const { launched } = this.browser;
+    const { spareTab, session } = launched;
+    launched.spareTab = undefined;
+    const tab = spareTab ?? (await bounded(openWindow(session), TAB_WAIT_MS));
+    this.tabs.add(tab);
+    return tab;
+  }
+
   /** Playwright lists a new tab some time after Chromium has made it. */
-  async #emptyPage(): Promise<Page> {
-    const others = new Set<Page>();
+  async #emptyPage(isWanted = (target: string) => this.tabs.has(target)): Promise<Page> {
     for (const end = performance.now() + TAB_WAIT_MS; performance.now() < end; await sleep(POLL_MS)) {
       for (const page of this.browser.launched.context.pages().toReversed()) {
-        if (others.has(page) || page.url() !== 'about:blank') continue;
-        // A busy browser may not respond in time. Then the page is asked again.
-        const target = await bounded(targetOf(page)).catch(() => '');
-        if (this.tabs.has(target)) return page;
-        if (target) others.add(page);
+        if (page.url() === 'about:blank' && isWanted(await targetOf(page))) return page;
       }
     }
     throw new Error(`The browser did not open a tab within ${TAB_WAIT_MS / 1000} s.`);

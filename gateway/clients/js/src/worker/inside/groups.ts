@@ -16,6 +16,7 @@ import type { Launched } from './launcher.js';
 import { EMPTY_PAGE, type GivenOptions, type GroupOptions, groupOptionsOf, unfollowed } from './options.js';
 import { notify } from './outside.js';
 import type { Saving } from './saving.js';
+import type { Tools } from './tools/index.js';
 
 const GROUP_IDLE_MS = 300_000;
 const GONE = 'This browser was closed, reached its idle limit, or had no client for five minutes. Connect again.';
@@ -25,12 +26,15 @@ interface Entry {
   idle: IdleTimer;
 }
 
+const optionsInHeader = ({ request }: Call) => groupOptionsOf(members(String(request.headers['psp-options'])));
+
 /** The groups of one browser. `onExpiry` is called when an unused one has been closed. */
 export class Groups {
   readonly browser: Browser;
   readonly #entries = new Map<string, Entry>();
   /** The running requests for all tabs. Each is activity of every group. */
   readonly #forAll = new Set<Promise<unknown>>();
+  #tools?: Promise<Tools>;
   #isEnding = false;
 
   constructor(
@@ -77,6 +81,7 @@ export class Groups {
     }
     const [, id = '', route = ''] = /^\/groups\/([0-9a-f]{16})(.*)$/.exec(url) ?? [];
     if (id === ALL_TABS) return this.#serveForAll(route, call);
+    if (method === 'POST' && ['/mcp', '/fetch'].includes(route)) return this.#serveTool(id, route, call);
     if (id && method === 'PUT') return this.#open(id, await readJson(call.request));
     const entry = this.#entries.get(id);
     if (!entry) throw new HttpError(404, GONE);
@@ -135,10 +140,18 @@ export class Groups {
     return { warnings: unfollowed(given, { ...identity.actual, ...identity.given }) };
   }
 
+  /** The first call makes the group, so that a gateway keeps nothing between calls. */
+  async #serveTool(id: string, route: string, call: Call): Promise<void> {
+    const { group, idle } = this.#entries.get(id) ?? this.#add(id, optionsInHeader(call));
+    // Loading the MCP library would delay every browser's start.
+    this.#tools ??= import('./tools/index.js').then(({ Tools }) => new Tools(this.browser));
+    await idle.during(group.inactivity.during(this.#tools.then((tools) => tools.serve(route, call, group))));
+  }
+
   /** A group that lasts for one connection. */
   async #serveOnce(call: Call): Promise<void> {
     const id = randomBytes(8).toString('hex');
-    const { group, idle } = this.#add(id, groupOptionsOf(members(String(call.request.headers['psp-options']))));
+    const { group, idle } = this.#add(id, optionsInHeader(call));
     await idle.during(this.#serveCdp(call, group)).finally(() => this.#close(id).catch(warnOfUnsaved));
   }
 
