@@ -123,9 +123,10 @@ test-tools: ## The guides and installs, the newest version of each browser tool,
 	@.ci/clients compatibility $(TESTED)
 
 test-apps: ## Agents that share a login on real applications, with both packages (ONLY="auth0 roundcube" chooses)
-	@.ci/setup $(if $(PSPD),,build) worker packages
+	@.ci/setup $(if $(PSPD),,build) worker packages desktop
 	$(BUILD_TESTED)
 	@PSPD=$(TESTED) .ci/apps
+	@PSPD=$(TESTED) .ci/apps chrome
 
 test-health: ## Health checks and hosted browsers on those applications (ONLY chooses)
 	@.ci/setup $(if $(PSPD),,build) worker packages

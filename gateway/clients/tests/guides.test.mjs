@@ -13,6 +13,7 @@ import { until } from '../../../chaos-tests/browser/cluster.mjs';
 import { PSP } from '../js/dist/index.js';
 import { DOCS, Reader } from './guides/reader.mjs';
 import { startShop } from '../demo/shop.mjs';
+import { startOwnChrome } from './program/own-chrome.mjs';
 import { startDisplay } from './program/person.mjs';
 import { startCluster } from './support/cluster.mjs';
 import { decide } from './support/home.mjs';
@@ -261,6 +262,17 @@ guide('guides/log-in-by-hand.md', { js: RARE }, async (scene) => {
   reader.replacements = { 9222: await freePort(), $HOME: reader.home, ...reader.replacements };
   let browser;
   await reader.follow({
+    '--in chrome': async (run) => {
+      const chrome = await startOwnChrome(scene.t);
+      Object.assign(reader.env, chrome.env);
+      const signIn = async (tab) => {
+        await tab.fill('[type=password]', 'sesame');
+        // The window may close before the key is released.
+        await tab.press('[type=password]', 'Enter').catch(skip);
+      };
+      await Promise.all([chrome.clicks('Allow', chrome.newTab(chrome.context.pages(), /^http/)).then(signIn), run()]);
+      await chrome.quit();
+    },
     // Background programs end with their block, so the next block starts this one.
     '--user-data-dir': (_, code) => {
       browser = code.replace('chromium', `"$CHROMIUM" --no-sandbox --no-first-run ${shop.url}`);
@@ -274,7 +286,7 @@ guide('guides/log-in-by-hand.md', { js: RARE }, async (scene) => {
     'psp-edge open': looks(scene),
   });
   // On a slow machine, the person may submit the form twice.
-  assert.ok(shop.counts.logins >= 2);
+  assert.ok(shop.counts.logins >= 3);
 });
 
 guide('guides/ai-agents.md', { js: RARE, python: RARE }, (scene) =>

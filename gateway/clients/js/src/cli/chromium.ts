@@ -102,7 +102,7 @@ export interface Started {
 }
 
 /** Prepares a context in which a person or another program acts, too. */
-function shareControl(context: BrowserContext): void {
+export function shareControl(context: BrowserContext): void {
   // Without a listener, Playwright would dismiss their dialogs.
   context.on('dialog', () => undefined);
   // They see the tab in which Playwright reads storage, and may close it.

@@ -67,6 +67,13 @@ export function register(program: Command): void {
         '(default: the one stored for this host)',
     )
     .option('--renew-providers', 'with --sites, also save the stored sites through which the login leads')
+    .addOption(
+      new Option(
+        '--in <browser>',
+        'log in in a private window of your running browser: chrome, edge, chromium, or a user data folder',
+      ).conflicts(['browser', 'fromCdp', 'fromFile']),
+    )
+    .option('--lend <sites>', "with --in, lend these identity providers' cookies to that window without asking", list)
     .addOption(new Option('--from-cdp <address>', 'take the sites from a running browser').conflicts('browser'))
     .addOption(
       new Option('--from-file <file>', 'take the sites from the file that a failed save has left').conflicts([

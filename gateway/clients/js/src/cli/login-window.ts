@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { BrowserContext, LaunchOptions, Page, WebError } from 'playwright-core';
-import { withTarget } from '../attach.js';
+import { type Target, withTarget } from '../attach.js';
 import { readStorage } from '../browser.js';
 import { PSPError, invalid } from '../errors.js';
 import { readIdentity } from '../identity.js';
@@ -21,6 +21,8 @@ import { LastKnown } from './login-last-known.js';
 import type { RemotePerson } from './login-remote.js';
 import { Trail } from './login-trail.js';
 import { hasSignsOfLogin } from './login-verdict.js';
+import { withOwnBrowser } from './own-browser/attach.js';
+import { type Person, switchAt } from './own-browser/switch.js';
 import { cancelled, unlessCancelled } from './signals.js';
 import { siteAt } from './sites.js';
 import { ask } from './terminal.js';
@@ -97,6 +99,8 @@ export interface WindowOptions extends Sign {
   stored: () => Promise<{ state: StorageState }>;
   isInteractive: boolean;
   remote?: RemotePerson;
+  /** Whether the window has got the person's session at an identity provider. That counts as a password. */
+  hasSignedOn?: () => boolean;
   signal?: AbortSignal;
   tell: (text: string) => void;
 }
@@ -124,7 +128,7 @@ async function tabWith(selector: string | undefined, pages: Page[]): Promise<Pag
   return frames.find((_, index) => counts[index])?.page();
 }
 
-async function watchSecretFields(context: BrowserContext): Promise<() => Secrets> {
+async function watchSecretFields(context: BrowserContext, hasSignedOn = () => false): Promise<() => Secrets> {
   let gotSecret = false;
   const asks = new WeakMap<Page, boolean>();
   let lastClosed: Page[] = [];
@@ -135,7 +139,7 @@ async function watchSecretFields(context: BrowserContext): Promise<() => Secrets
   const pages = () => (context.pages().length > 0 ? context.pages() : lastClosed);
   return () => {
     const otherTabs = pages().filter((page) => !asks.get(page));
-    return { gotSecret, asksForSecret: otherTabs.length === 0, otherTabs };
+    return { gotSecret: gotSecret || hasSignedOn(), asksForSecret: otherTabs.length === 0, otherTabs };
   };
 }
 
@@ -185,7 +189,7 @@ export async function observe(context: BrowserContext, url: string, options: Win
   const { until, isStored } = options;
   const required = isStored ? undefined : until;
   await mirror(context, { everywhere: true });
-  const secrets = await watchSecretFields(context);
+  const secrets = await watchSecretFields(context, options.hasSignedOn);
   const [traffic, trail] = [new Traffic(), new Trail(context, siteAt(url))];
   passRequests(context, traffic);
   const [requests, known, page] = [traffic.record(context), new LastKnown(context), await context.newPage()];
@@ -268,10 +272,11 @@ export async function fromWindow(url: string, options: WindowOptions): Promise<F
 }
 
 /** Reads a running browser, and leaves it as it is. `origins` are read also if no tab has shown them. */
-export function fromRunning(address: string, origins: string[], { until, isStored }: Sign): Promise<Found> {
+export async function fromRunning(address: string, origins: string[], options: Sign & Person): Promise<Found> {
+  const { until, isStored, tell, signal } = options;
   const host = /^\d+$/.test(address) ? `127.0.0.1:${address}` : address;
-  return withTarget(host.includes('://') ? host : `http://${host}`, STEP_TIMEOUT_MS, async (target) => {
-    const sites = [...new Set(origins.map(siteAt))];
+  const [url, sites] = [host.includes('://') ? host : `http://${host}`, [...new Set(origins.map(siteAt))]];
+  const read = async (target: Target): Promise<Found> => {
     const tabs = target.context.pages().filter((page) => sites.includes(siteAt(page.url())));
     const shown = await tabWith(until, tabs);
     const tab = shown ?? tabs.at(-1);
@@ -284,5 +289,10 @@ export function fromRunning(address: string, origins: string[], { until, isStore
     const framed = framesWithoutToken(await askFrames({ pages: () => tabs }, READ_FRAME), EMPTY_STATE)
       .map((origin) => ({ origin, wasShown: true }));
     return { ...reading, state: { ...reading.state, browserContext }, bound, doubt, isConfirmed, framed, ending };
-  });
+  };
+  const found = await switchAt(url);
+  if (!found) return withTarget(url, STEP_TIMEOUT_MS, read);
+  tell('A copy shares your own session, which can log out you or your agents. `--in chrome` avoids that.');
+  return withOwnBrowser(found, { sites, tell, signal }, ({ browser }) =>
+    read({ context: browser.contexts()[0] as BrowserContext, attached: browser }));
 }

@@ -20,6 +20,8 @@ import { type RemotePerson, confirmGuess, fromRemote } from './login-remote.js';
 import { inDoubt, rescue, savePatiently } from './login-save.js';
 import { doubtOf, stillWorking } from './login-verdict.js';
 import { type Found, type Sign, fromRunning, fromWindow } from './login-window.js';
+import { fromOwnBrowser } from './own-browser/login.js';
+import type { Person } from './own-browser/switch.js';
 import { writableSession } from './session.js';
 import { aborted, interruption, unlessCancelled } from './signals.js';
 import { parseSites, parseUrl, siteAt, sitesOf } from './sites.js';
@@ -37,6 +39,10 @@ export interface LoginOptions {
   refresh?: string;
   /** The path of the browser. */
   browser?: string;
+  /** The person's running browser, in which a private window opens: its name, or its user data folder. */
+  in?: string;
+  /** With `in`, the sites whose cookies are lent to that window without a question. */
+  lend?: string[];
   /** The address of a running browser, in the place of a new window. */
   fromCdp?: string;
   /** The file that a failed save has left, in the place of a new window. */
@@ -70,12 +76,14 @@ async function fromFile(path: string): Promise<Found> {
 }
 
 /** A running browser does not list its origins. So these are read: the given, the stored and the usual ones. */
-async function copyRunning(address: string, given: string[], stored: StorageState, sign: Sign): Promise<Found> {
+async function copyRunning(
+  address: string, given: string[], stored: StorageState, options: Sign & Person,
+): Promise<Found> {
   const sites = given.map(siteAt);
   const usual = sites.filter((site) => /\.[a-z]+$/.test(site)).map((site) => `https://www.${site}`);
   const known = only(stored, sites).origins.map(({ origin }) => origin);
   const origins = [...given, ...usual, ...known].map((it) => new URL(parseUrl(it)).origin);
-  const found = await fromRunning(address, origins, sign);
+  const found = await fromRunning(address, origins, options);
   // Stored sessionStorage alone would pass for a login of this browser.
   return { ...found, ...keepingUnseen(found, only(stored, sitesOf(found.state))) };
 }
@@ -106,7 +114,10 @@ export async function logInByHand(
   let start = url === undefined ? '' : parseUrl(url);
   const named = options.sites && parseSites(options.sites);
   checkUseOptions({ refresh });
-  const launch = opensWindow && !remote ? launchOptions({ browser: options.browser, headless: false }) : {};
+  if (options.lend && options.in === undefined) throw invalid('--lend needs --in, as in `--in chrome`.');
+  const allowed = options.lend ? parseSites(options.lend) : [];
+  const startsBrowser = opensWindow && !remote && options.in === undefined;
+  const launch = startsBrowser ? launchOptions({ browser: options.browser, headless: false }) : {};
   const warnings: string[] = [];
   const api = await unlessCancelled(writableSession(psp, name, (warning) => warnings.push(warning)), signal);
   const stored = await unlessCancelled(api.load(), signal);
@@ -120,6 +131,11 @@ export async function logInByHand(
   const wanted = named ?? (opensWindow ? stored.sites.withGroups([siteAt(start)]) : [siteAt(start)]);
   const problem = groupProblem(wanted, stored.sites);
   if (problem) throw invalid(problem);
+  const renewsProviders = options.renewProviders ?? !named;
+  const renewable = stored.sites.names.filter((site) => renewsProviders && stored.sites.status(site).stored);
+  const saved = [siteAt(home), ...wanted, ...renewable];
+  const unlendable = allowed.find((site) => saved.includes(site));
+  if (unlendable) throw invalid(`${unlendable} cannot be lent, because this login saves it. Remove it from --lend.`);
 
   // Another login may be saved while the window is open.
   const latest = () => unlessCancelled(api.load().catch(() => stored), signal);
@@ -129,7 +145,10 @@ export async function logInByHand(
   else if (options.fromCdp !== undefined) {
     const given = [start, ...(options.sites ?? [])].filter(Boolean);
     if (sign.isStored) tell(`Looking for the stored selector ${until}.`);
-    found = await unlessCancelled(copyRunning(options.fromCdp, given, stored.state, sign), signal);
+    found = await unlessCancelled(copyRunning(options.fromCdp, given, stored.state, window), signal);
+  } else if (options.in !== undefined) {
+    const needs = (it: Found) => (named ? [] : withNeeded(it, wanted, stored.sites).joined);
+    found = await fromOwnBrowser(start, { ...window, browser: options.in, saved, allowed, needs });
   } else if (remote) found = await fromRemote(start, { state: stored.state, sites: wanted }, { ...window, remote });
   else found = await fromWindow(start, window);
 
@@ -137,7 +156,7 @@ export async function logInByHand(
     tell(`The stored selector ${until} did not confirm the login. If the site has changed, give a new --until.`);
   }
   const needs = named ? undefined : withNeeded(found, wanted, stored.sites);
-  const renewed = (options.renewProviders ?? !named) ? storedProviders(found, siteAt(home), stored.sites) : [];
+  const renewed = renewsProviders ? storedProviders(found, siteAt(home), stored.sites) : [];
   const joined = needs?.joined.filter((site) => !renewed.includes(site)) ?? [];
   if (needs?.note && !renewed.includes(needs.provider ?? '')) tell(needs.note);
   let chosen = [...new Set([...(needs?.chosen ?? wanted), ...renewed])];

@@ -11,15 +11,20 @@ import { PASSWORD } from './site.mjs';
 const HOUR = 3600;
 
 async function interact(provider, site, request, response) {
+  const { params, prompt, session } = await provider.interactionDetails(request, response);
+  async function consent(accountId) {
+    const grant = new provider.Grant({ accountId, clientId: params.client_id });
+    grant.addOIDCScope(params.scope);
+    return { grantId: await grant.save() };
+  }
+  if (site.remembersUser && prompt.name === 'consent') {
+    return provider.interactionFinished(request, response, { consent: await consent(session.accountId) });
+  }
   if (request.method === 'GET') return sendHtml(response, `<form id="provider" method="post">${FORM}</form>`);
   const { username: accountId, password } = Object.fromEntries(new URLSearchParams(await text(request)));
   if (password !== PASSWORD) return response.writeHead(403).end();
-  const { params } = await provider.interactionDetails(request, response);
-  const grant = new provider.Grant({ accountId, clientId: params.client_id });
-  grant.addOIDCScope(params.scope);
   site.recordLogin();
-  const result = { login: { accountId }, consent: { grantId: await grant.save() } };
-  return provider.interactionFinished(request, response, result);
+  return provider.interactionFinished(request, response, { login: { accountId }, consent: await consent(accountId) });
 }
 
 /** Starts the provider, on another host than the application's. Its one client has the id `notes`. */
@@ -47,6 +52,11 @@ export async function startProvider(site, { accessSeconds, client }) {
   const grants = [];
   provider.on('grant.saved', (grant) => grants.push(grant));
   site.logOut = () => Promise.all(grants.map((grant) => grant.destroy()));
+  provider.use(async (context, next) => {
+    await next();
+    const token = context.oidc?.params?.refresh_token;
+    if (token) site.refreshTokens.push(token);
+  });
   const handle = provider.callback();
   server.on('request', (request, response) => {
     if (!request.url.startsWith('/interaction/')) return handle(request, response);

@@ -29,10 +29,14 @@ export class Site {
   language = 'en';
   /** Set by `health.mjs`, for an application that `admitsGuests`: guests can read its pages. */
   isPublic = false;
+  /** Set by `chrome.mjs`: the provider asks a browser with a session for no password, even if it needs consent. */
+  remembersUser = false;
   /** A function that responds to a request in place of the application, and returns whether it has. */
   gate;
   /** Set by the application: ends all its sessions, as an administrator would. */
   logOut;
+  /** Filled by `oidc.mjs`: each refresh token that the provider has received, as often as it was sent. */
+  refreshTokens = [];
 
   /** `settings` has some of the fields above. With the key and certificate in `tls`, `serve` uses HTTPS. */
   static async start(app, settings = {}) {
