@@ -5,10 +5,14 @@
 //! involved. A replica is skipped if it is damaged, because it is rebuilt anyway.
 //!
 //! If the disk has no space for a second copy of a replica above the reserve, an operator's pass first frees the log, and
-//! then works in steps that use the reserve. A replica is skipped if even one step does not fit.
+//! then works in steps that use the reserve. A replica is skipped if even one step does not fit. The log and each replica may
+//! need the space that the others free, so a pass returns to what it has skipped until that brings no progress.
 
+use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
+use model::id::GroupId;
 use model::time::UnixMillis;
 use parking_lot::Mutex;
 use storage::state::TabletStore;
@@ -22,6 +26,10 @@ use super::purge_erased::ErasurePurger;
 use super::replicas::Replicas;
 use crate::blocking::blocking;
 use crate::space;
+
+/// The pause before skipped work is tried again. After a write to a full disk, RocksDB checks for space every 5 seconds, and
+/// refuses flushes until then.
+const RETRY_PAUSE: Duration = Duration::from_secs(6);
 
 /// Progress and results of compactions since the node started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,6 +53,22 @@ pub struct CompactReport {
 pub(super) enum Reserve {
     Use,
     Keep,
+}
+
+/// What a pass frees space in.
+#[derive(Clone, Copy)]
+enum Part {
+    Log,
+    Replica(GroupId),
+}
+
+impl fmt::Display for Part {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Log => formatter.write_str("log"),
+            Self::Replica(group) => group.fmt(formatter),
+        }
+    }
 }
 
 /// The compaction of a node.
@@ -106,31 +130,71 @@ impl Compactor {
     }
 
     async fn pass(&self) -> CompactReport {
+        let log = self.disks.space.is_short().then_some(Part::Log);
+        let groups = self.replicas.open_groups().into_iter().map(Part::Replica);
+        let mut due: Vec<Part> = log.into_iter().chain(groups).collect();
         let mut report = CompactReport::default();
-        if self.disks.space.is_short()
-            && let Err(why) = self.purger.retire_log_segments().await
-        {
-            report.skipped.push(("log".to_owned(), why));
+        let mut skipped_before = usize::MAX;
+        loop {
+            let skipped = self.round(&due, &mut report).await;
+            let is_worth_another = !skipped.is_empty() && skipped.len() < skipped_before;
+            if !is_worth_another || !self.lifecycle.pause(RETRY_PAUSE).await {
+                break;
+            }
+            skipped_before = skipped.len();
+            due = skipped;
         }
-        for opened in self.replicas.replicas_in_turn() {
-            let group = opened.replica.parts.group;
-            let store = opened.replica.parts.store.clone();
+        report.last = Some(self.node.clocks.wall());
+        report
+    }
+
+    /// Tries each part once. Returns those that it has skipped, which the report then names.
+    async fn round(&self, parts: &[Part], report: &mut CompactReport) -> Vec<Part> {
+        let mut skipped = Vec::new();
+        report.skipped.clear();
+        for part in parts {
             if self.lifecycle.stop.is_cancelled() {
                 break;
             }
-            match self.compact_replica(store, Reserve::Use).await {
+            match self.free(*part).await {
                 Ok((before, after)) => {
                     report.bytes_before += before;
                     report.bytes_after += after;
                 }
                 Err(why) => {
-                    tracing::warn!(%group, why, "a replica was not compacted");
-                    report.skipped.push((group.to_string(), why));
+                    tracing::warn!(%part, why, "a compaction has skipped a part");
+                    report.skipped.push((part.to_string(), why));
+                    skipped.push(*part);
                 }
             }
         }
-        report.last = Some(self.node.clocks.wall());
-        report
+        skipped
+    }
+
+    /// As [`Self::compact_replica`]. The log and a replica that has left have no state to count.
+    async fn free(&self, part: Part) -> Result<(u64, u64), String> {
+        let Part::Replica(group) = part else {
+            self.flush_all().await?;
+            self.purger.retire_log_segments().await?;
+            return Ok((0, 0));
+        };
+        let Some(opened) = self.replicas.open_replica(group) else {
+            return Ok((0, 0));
+        };
+        let store = opened.replica.parts.store.clone();
+        self.compact_replica(store, Reserve::Use).await
+    }
+
+    /// Fails if a replica cannot be flushed. It then cannot release its entries, and waiting for the log is futile.
+    async fn flush_all(&self) -> Result<(), String> {
+        for opened in self.replicas.replicas_in_turn() {
+            let group = opened.replica.parts.group;
+            let store = opened.replica.parts.store.clone();
+            let flushed = blocking(move || store.current().flush()).await;
+            let flushed = flushed.map_err(|error| error.to_string())?;
+            flushed.map_err(|error| format!("{group}: {error}"))?;
+        }
+        Ok(())
     }
 
     /// Returns the state's size in bytes before and after, or the reason why the replica was skipped.
@@ -169,5 +233,47 @@ impl Compactor {
             }
         });
         work.await.map_err(|error| error.to_string())?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{Cluster, shard};
+
+    /// Compacts a node on which one of the replicas finds the disk full, once or always.
+    async fn skipped_on_a_full_disk(is_freed: bool) -> Vec<String> {
+        let mut cluster = Cluster::started(50, 3, 2).await;
+        let (node, group) = (cluster.running()[0], shard(0));
+        cluster.write(group, 0, b"kept").await;
+        let replicas = &cluster.host(node).parts.core.replicas;
+        let opened = replicas.open_replica(group).unwrap();
+        // The compaction of a replica with a snapshot needs space for a new one.
+        let checkpoint = opened.replica.parts.store.checkpoint();
+        checkpoint.unwrap().seal().unwrap();
+        drop(opened);
+
+        let disk = cluster.state_disk(node).clone();
+        disk.set_full(true);
+        cluster.host(node).compact();
+        let is_refused = |_: &Cluster| disk.full_errors() > 0;
+        cluster.until("the disk is found full", is_refused).await;
+        disk.set_full(!is_freed);
+        let has_ended = |cluster: &Cluster| cluster.host(node).compact_report().passes == 1;
+        cluster.until("the pass ends", has_ended).await;
+
+        let skipped = cluster.host(node).compact_report().skipped;
+        disk.set_full(false);
+        cluster.stop_all().await;
+        skipped.into_iter().map(|(part, _)| part).collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pass_returns_to_a_replica_that_had_no_space() {
+        assert_eq!(skipped_on_a_full_disk(true).await, [""; 0]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pass_ends_and_names_a_replica_that_never_gets_space() {
+        assert_eq!(skipped_on_a_full_disk(false).await, [shard(0).to_string()]);
     }
 }
