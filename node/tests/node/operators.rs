@@ -85,6 +85,7 @@ async fn with_tls_commands_and_scheduled_backups_reach_every_admin_listener() {
     let cluster = start().await;
     let folder = cluster.folder().display().to_string();
     let (id, place) = (cluster.create(0, "{}").await, tempfile::tempdir().unwrap());
+    cluster.dev_nodes("kill", 0..3);
     for node in 0..3 {
         let own = format!("{folder}/node-{node}");
         cluster.run(&format!(
@@ -97,7 +98,6 @@ async fn with_tls_commands_and_scheduled_backups_reach_every_admin_listener() {
             .replace("[secrets]", tls);
         let backup = format!("\n[backup]\nto = \"{}\"\n", place.path().display());
         std::fs::write(file, config + &backup).unwrap();
-        cluster.signal(node, rustix::process::Signal::KILL);
     }
     let plain = cluster.node(0).admin;
     let secure = plain.replace("http:", "https:");
