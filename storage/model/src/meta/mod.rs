@@ -259,7 +259,7 @@ pub fn apply(
         .contains(&MetaCommand::Tenants(TenantCommand::NewCluster));
     meta.derive_all_copies(state, &regions, &entry.commands)?;
     history::begin(state, &meta, is_founding)?;
-    region_settings::begin(state, &meta)?;
+    region_settings::begin(state, &meta, is_founding)?;
     meta.begin_records(state)?;
     // Targets change often, and each node saves the cluster map whenever this value changes.
     let sets_targets = |command: &MetaCommand| matches!(command, MetaCommand::SetTargets(_));

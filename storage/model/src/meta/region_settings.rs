@@ -1,7 +1,8 @@
 //! What an operator can set for a region: the number of replicas of its groups. Since format 15.
 //!
 //! A region gets its settings when the cluster reaches that format, from the voters that its shards have then. For a
-//! new cluster, these are its first nodes. From then on, the number does not depend on which nodes come and go.
+//! new region, these are its first nodes, up to [`MAX_FIRST_REPLICAS`]. From then on, the number does not depend on which
+//! nodes come and go.
 
 use super::{Applied, GroupTarget, MetaOutcome, MetaState};
 use crate::format::Format;
@@ -12,6 +13,9 @@ use crate::{codec, placement};
 
 /// The numbers of replicas that an operator can set. An even number survives no more losses than the one below it.
 pub const REPLICA_CHOICES: [u16; 4] = [3, 5, 7, 9];
+
+/// The most replicas that a new region gets. Each replica applies every write, so more would add no capacity.
+const MAX_FIRST_REPLICAS: u16 = 5;
 
 /// The settings of a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,16 +70,29 @@ impl MetaState {
 }
 
 /// Stores the settings of each region that has none, once the cluster has reached format 15.
-pub(super) fn begin(state: &mut impl StateWrite, meta: &MetaState) -> Result<(), StateError> {
+pub(super) fn begin(
+    state: &mut impl StateWrite,
+    meta: &MetaState,
+    is_new_cluster: bool,
+) -> Result<(), StateError> {
     if state.format() < Format::REGION_SETTINGS {
         return Ok(());
     }
+    let mut without_settings = Vec::new();
     for &region in meta.regions.keys() {
-        let key = Key::RegionSettings(region);
-        if state.get(&key)?.is_none() && !meta.is_founding(region) {
-            let settings = RegionSettings::load(state, meta, region)?;
-            state.put(key, codec::encode(&settings));
+        if state.get(&Key::RegionSettings(region))?.is_none() {
+            without_settings.push(region);
         }
+    }
+    // In the upgrade of an older cluster, no region has settings yet, and each keeps its replicas.
+    let are_new = is_new_cluster || without_settings.len() < meta.regions.len();
+    without_settings.retain(|region| !meta.is_founding(*region));
+    for region in without_settings {
+        let mut settings = RegionSettings::load(state, meta, region)?;
+        if are_new && state.format() >= Format::FIRST_REPLICAS {
+            settings.replicas = settings.replicas.min(MAX_FIRST_REPLICAS);
+        }
+        state.put(Key::RegionSettings(region), codec::encode(&settings));
     }
     Ok(())
 }
@@ -85,7 +102,7 @@ mod tests {
     use super::*;
     use crate::id::{GroupId, NodeId, ShardId};
     use crate::meta::testing::apply;
-    use crate::meta::{MetaCommand, NodeAddress, RegionRecord};
+    use crate::meta::{MetaCommand, NodeAddress, RegionRecord, TenantCommand};
     use crate::testing::MemoryState;
 
     const REGION: RegionId = RegionId::FIRST;
@@ -131,6 +148,49 @@ mod tests {
             apply(&mut state, Format::REGION_SETTINGS, target_of(1));
             assert_eq!(replicas(&state), expected, "{founders} founders");
         }
+    }
+
+    #[test]
+    fn a_new_cluster_gets_at_most_five_and_an_upgraded_one_keeps_its_number() {
+        let new = || MetaCommand::Tenants(TenantCommand::NewCluster);
+        let upgraded = || MetaCommand::Undrain { node: NodeId(1) };
+        for (founders, format, command, expected) in [
+            (3, Format::FIRST_REPLICAS, new(), 3),
+            (9, Format::FIRST_REPLICAS, new(), 5),
+            (9, Format::FIRST_REPLICAS, upgraded(), 9),
+            (9, Format::BROWSERS, new(), 9),
+        ] {
+            let mut state = founded(founders);
+            apply(&mut state, format, command);
+            assert_eq!(replicas(&state), expected, "{founders} in {format:?}");
+            apply(&mut state, format, set(7));
+            assert_eq!(replicas(&state), 7);
+        }
+    }
+
+    #[test]
+    fn an_added_region_gets_at_most_five() {
+        let mut state = founded(3);
+        apply(&mut state, Format::FIRST_REPLICAS, set(3));
+        let region = RegionId::new(1).unwrap();
+        let added = MetaCommand::AddRegion {
+            region,
+            record: RegionRecord::new("two", 1),
+            nodes: (11..20)
+                .map(|id| (NodeId(id), NodeAddress::default()))
+                .collect(),
+        };
+        assert_eq!(
+            apply(&mut state, Format::FIRST_REPLICAS, added),
+            MetaOutcome::Done
+        );
+        let meta = MetaState::load(&state).unwrap();
+        assert_eq!(
+            RegionSettings::load(&state, &meta, region)
+                .unwrap()
+                .replicas,
+            5
+        );
     }
 
     #[test]
