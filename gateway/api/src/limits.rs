@@ -23,7 +23,7 @@ pub struct LimitsConfig {
     /// Load balancers whose `X-Forwarded-For` names the client, as in `["10.0.0.0/8"]`. Access logs, the address ranges of
     /// keys and the limits of sign-in codes use that address. Default: each client has its balancer's address.
     pub trusted_proxies: Vec<AddressRange>,
-    /// Requests that are handled at a time. Above that, the answer is 503.
+    /// Requests that are handled at a time, including those that wait for a lock. Above that, the answer is 503.
     pub requests: usize,
     /// Bytes of request and response bodies that all tenants together can have in memory at a time. Above that, the
     /// answer is 503. Another quarter of it is reserved for tenants that use little.
@@ -70,7 +70,7 @@ impl Default for LimitsConfig {
             connections_per_address: 12_288,
             requests_per_address: None,
             trusted_proxies: Vec::new(),
-            requests: 1024,
+            requests: 4096,
             body_bytes: 192 * 1024 * 1024,
             watches: 8192,
             subscriptions: 64,

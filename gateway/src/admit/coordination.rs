@@ -29,9 +29,9 @@ use crate::error::{ApiError, Code};
 use crate::headers::{LOCK, REPLAYED, ROTATION, has_preference};
 use crate::query::Query;
 
-/// A tenant's allowance on each node: calls per second, and in a burst. Eight agents that each take five turns a second
-/// make 80 calls a second.
-const TENANT_CALLS: (u32, u32) = (200, 12_000);
+/// A tenant's allowance on each node: calls per second, and in a burst. An agent of the benchmark makes 1.2 calls a
+/// second, so this is enough for all agents that a small node carries.
+const TENANT_CALLS: (u32, u32) = (2000, 12_000);
 /// The same for the reserve of one token.
 const TOKEN_CALLS: (u32, u32) = (2, 30);
 /// The same for a key's calls from the reserve that are in progress, or have failed.
@@ -275,7 +275,7 @@ mod tests {
         };
         assert_eq!([drain(1), drain(2)], [12_000; 2]);
         tokio::time::advance(Duration::from_secs(1)).await;
-        assert_eq!(drain(1), 200);
+        assert_eq!(drain(1), 2000);
     }
 
     #[test]

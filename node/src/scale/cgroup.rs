@@ -17,9 +17,9 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    /// The default of `worker_threads`.
+    /// The default of `worker_threads`. On one processor, a second thread only adds wake-ups.
     pub(super) fn threads(self) -> usize {
-        usize::try_from(self.millicores.div_ceil(WHOLE.into())).map_or(2, |threads| threads.max(2))
+        usize::try_from(self.millicores.div_ceil(WHOLE.into())).map_or(1, |threads| threads.max(1))
     }
 
     /// Reads the limits from `proc` and `sys` below `root`.
@@ -130,7 +130,7 @@ mod tests {
             }
             .threads()
         });
-        assert_eq!(threads, [2, 3, 8]);
+        assert_eq!(threads, [1, 3, 8]);
     }
 
     #[test]

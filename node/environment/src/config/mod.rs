@@ -53,7 +53,7 @@ pub struct Config {
     /// Folder for the node's log, state and snapshots. Each node needs a folder of its own.
     pub data: PathBuf,
     /// Number of threads that serve requests, at least 1. Use 1 if the node shares its machine with others. Default:
-    /// one for each processor that the node may use, and at least 2.
+    /// one for each processor that the node may use.
     pub worker_threads: Option<NonZeroUsize>,
     /// Addresses on which the node listens.
     pub listen: Listen,
