@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderValue};
 use interface::{AccessLogStore, BrowserStore, RegionOutages, Sessions, UseKind};
-use model::id::{SessionId, SessionKey};
+use model::id::{SessionId, SessionKey, TenantId};
 use model::meta::TenantChange;
 use model::shard::access_log::AccessStep;
 use model::tenant::Tenant;
@@ -48,7 +48,7 @@ use crate::sealed::Sealer;
 use crate::secret_ring::SecretRing;
 use crate::streams::Streams;
 use crate::tenancy::{AuditedAdmin, Denials};
-use crate::token::Tokens;
+use crate::token::{SeenVersions, Tokens};
 use crate::webhooks::AddressCheck;
 use crate::workers::Workers;
 
@@ -269,6 +269,12 @@ impl App {
             return Err(ApiError::new(Code::Residency, text));
         }
         Ok(())
+    }
+
+    /// The value of `PSP-Consistency` for a client that has seen these versions.
+    pub(crate) fn consistency_token(&self, tenant: TenantId, seen: &SeenVersions) -> HeaderValue {
+        let text = self.tokens.current().seal(tenant, seen);
+        HeaderValue::try_from(text).expect("base64 is a header value")
     }
 
     /// Counts a call that has got or changed a session's stored values, for the session's activity and for the access log.

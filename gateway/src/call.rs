@@ -278,12 +278,8 @@ impl Call {
         session: SessionId,
         version: Version,
     ) -> HeaderValue {
-        let text = self
-            .app
-            .tokens
-            .current()
-            .seal(self.caller.tenant, &seen.with(session, version));
-        HeaderValue::from_str(&text).expect("base64 is a header value")
+        let seen = seen.with(session, version);
+        self.app.consistency_token(self.caller.tenant, &seen)
     }
 
     /// The requested consistency of a read.
@@ -300,16 +296,7 @@ impl Call {
 
     /// The content coding for the answer.
     pub(crate) fn coding(&self) -> Coding {
-        let values = self.parts.headers.get_all(header::ACCEPT_ENCODING);
-        let texts: Vec<_> = values
-            .iter()
-            .filter_map(|value| value.to_str().ok())
-            .collect();
-        if texts.is_empty() {
-            Coding::Identity
-        } else {
-            negotiate::choose(Some(&texts.join(",")))
-        }
+        negotiate::accepted(&self.parts.headers)
     }
 
     /// Reads and decodes the body. The time for this does not count towards the request's deadline.

@@ -65,6 +65,7 @@ mod operators;
 pub mod path;
 pub mod query;
 mod refused_events;
+mod request_head;
 mod request_span;
 mod respond;
 mod response_cache;

@@ -95,6 +95,11 @@ impl Metrics {
             Unit::Count,
             "Loads whose body had to be converted and compressed."
         );
+        describe_counter!(
+            "psp_http_short_paths_total",
+            Unit::Count,
+            "Cached loads and unchanged saves that took a short path."
+        );
         describe_gauge!(
             "psp_http_cache_bytes",
             Unit::Bytes,

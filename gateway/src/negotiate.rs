@@ -6,9 +6,14 @@
 //! - Small bodies are not compressed.
 //! - Bodies above [`INLINE_BYTES`] are compressed on a blocking thread.
 
+use std::borrow::Cow;
+use std::cell::RefCell;
 use std::io::{self, Write};
 
 use bytes::Bytes;
+use flate2::{Compress, Compression, FlushCompress, Status};
+use http::{HeaderMap, header};
+use zstd::zstd_safe::{CCtx, CParameter, ResetDirective, get_error_name};
 
 /// Bodies below this size, in bytes, are not compressed: it would cost more than it saves.
 pub const MIN_BYTES: usize = 1024;
@@ -16,7 +21,11 @@ pub const MIN_BYTES: usize = 1024;
 pub const INLINE_BYTES: usize = 32 * 1024;
 /// Fast levels, because the answer waits for the compression.
 const ZSTD_LEVEL: i32 = 1;
-const GZIP_LEVEL: u32 = 1;
+/// Level 1 has fixed codes, which leave random tokens as long as they are.
+const GZIP_LEVEL: u32 = 2;
+const GZIP_WINDOW_BITS: u8 = 15;
+/// The least room for a step of the gzip encoder, in bytes.
+const OUTPUT_STEP: usize = 1024;
 
 /// A supported content coding.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -65,6 +74,17 @@ impl Coding {
             None
         }
     }
+}
+
+/// The coding for the answer to a request with these headers.
+pub(crate) fn accepted(headers: &HeaderMap) -> Coding {
+    let values = headers.get_all(header::ACCEPT_ENCODING).into_iter();
+    let mut texts = values.filter_map(|value| value.to_str().ok());
+    let Some(first) = texts.next() else {
+        return Coding::Identity;
+    };
+    let all = texts.fold(Cow::from(first), |all, text| format!("{all},{text}").into());
+    choose(Some(&all))
 }
 
 /// The coding for an answer: the one with the highest weight. Of equal ones, zstd comes before gzip, and gzip before
@@ -126,29 +146,57 @@ fn weight(parameters: &str) -> Option<u32> {
     }
 }
 
+thread_local! {
+    // Building an encoder costs more than compressing a usual login.
+    static GZIP: RefCell<Compress> =
+        RefCell::new(Compress::new_gzip(Compression::new(GZIP_LEVEL), GZIP_WINDOW_BITS));
+    static ZSTD: RefCell<CCtx<'static>> = RefCell::new(CCtx::create());
+}
+
 /// Encodes the concatenated parts.
 ///
 /// # Errors
 /// If there is no memory for the encoder.
 pub fn encode(parts: &[Bytes], coding: Coding) -> io::Result<Bytes> {
+    let encoded = match coding {
+        Coding::Identity => parts.concat(),
+        Coding::Gzip => GZIP.with_borrow_mut(|encoder| gzip(encoder, parts))?,
+        Coding::Zstd => ZSTD.with_borrow_mut(|context| zstd(context, parts))?,
+    };
+    Ok(encoded.into())
+}
+
+fn gzip(encoder: &mut Compress, parts: &[Bytes]) -> io::Result<Vec<u8>> {
+    encoder.reset();
     let length = parts.iter().map(Bytes::len).sum::<usize>();
-    let room = Vec::with_capacity(length / 4);
-    match coding {
-        Coding::Identity => Ok(parts.concat().into()),
-        Coding::Gzip => {
-            let level = flate2::Compression::new(GZIP_LEVEL);
-            let mut encoder = flate2::write::GzEncoder::new(room, level);
-            parts.iter().try_for_each(|part| encoder.write_all(part))?;
-            Ok(encoder.finish()?.into())
-        }
-        Coding::Zstd => {
-            let mut encoder = zstd::stream::write::Encoder::new(room, ZSTD_LEVEL)?;
-            encoder.set_pledged_src_size(u64::try_from(length).ok())?;
-            encoder.include_contentsize(true)?;
-            parts.iter().try_for_each(|part| encoder.write_all(part))?;
-            Ok(encoder.finish()?.into())
+    let mut out = Vec::with_capacity(length / 2);
+    for part in parts {
+        let mut rest = &part[..];
+        while !rest.is_empty() {
+            out.reserve(OUTPUT_STEP);
+            let before = encoder.total_in();
+            encoder.compress_vec(rest, &mut out, FlushCompress::None)?;
+            let taken = usize::try_from(encoder.total_in() - before).map_err(io::Error::other)?;
+            rest = &rest[taken..];
         }
     }
+    while encoder.compress_vec(&[], &mut out, FlushCompress::Finish)? != Status::StreamEnd {
+        out.reserve(OUTPUT_STEP);
+    }
+    Ok(out)
+}
+
+fn zstd(context: &mut CCtx<'static>, parts: &[Bytes]) -> io::Result<Vec<u8>> {
+    let length = parts.iter().map(Bytes::len).sum::<usize>();
+    let reset = context.reset(ResetDirective::SessionOnly);
+    reset.map_err(|code| io::Error::other(get_error_name(code)))?;
+    let room = Vec::with_capacity(length / 2);
+    let mut encoder = zstd::stream::write::Encoder::with_context(room, context);
+    encoder.set_parameter(CParameter::CompressionLevel(ZSTD_LEVEL))?;
+    encoder.set_pledged_src_size(u64::try_from(length).ok())?;
+    encoder.include_contentsize(true)?;
+    parts.iter().try_for_each(|part| encoder.write_all(part))?;
+    encoder.finish()
 }
 
 #[cfg(test)]
@@ -181,6 +229,24 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn an_encoder_keeps_nothing_of_earlier_answers(
+            answers in prop::collection::vec(prop::collection::vec((any::<u8>(), 0..40_000_usize), 0..3), 1..3),
+        ) {
+            for sizes in answers {
+                let noise = |(seed, length): (u8, usize)| {
+                    let mut bytes = vec![0; length];
+                    blake3::Hasher::new().update(&[seed]).finalize_xof().fill(&mut bytes);
+                    Bytes::from(bytes)
+                };
+                let parts: Vec<_> = sizes.into_iter().map(noise).collect();
+                let (mut plain, packed) = (Vec::new(), encode(&parts, Coding::Gzip)?);
+                io::copy(&mut flate2::read::MultiGzDecoder::new(&packed[..]), &mut plain)?;
+                prop_assert!(plain == parts.concat());
+                prop_assert!(zstd::decode_all(&encode(&parts, Coding::Zstd)?[..])? == plain);
+            }
+        }
+
         #[test]
         fn any_header_has_an_answer(text in "\\PC{0,80}") {
             let _coding = choose(Some(&text));

@@ -47,6 +47,8 @@ pub(crate) struct Rendered {
     pub(crate) body: Bytes,
     /// The coding of `body`.
     pub(crate) coding: Coding,
+    /// The hash of the uncompressed body, if that is a storage state whose save would change nothing.
+    pub(crate) state_hash: Option<blake3::Hash>,
     /// The warnings that depend only on version and format.
     pub(crate) warnings: Vec<String>,
     pub(crate) cookies_end: CookiesEnd,
@@ -55,6 +57,11 @@ pub(crate) struct Rendered {
 }
 
 impl Rendered {
+    /// Whether a response with it needs no warning at this time.
+    pub(crate) fn is_plain(&self, now: UnixMillis) -> bool {
+        self.warnings.is_empty() && now <= self.horizon && !self.cookies_end.is_over(now)
+    }
+
     fn size(&self) -> usize {
         ENTRY_BYTES + self.body.len() + self.warnings.iter().map(String::len).sum::<usize>()
     }
@@ -102,6 +109,10 @@ pub(crate) struct ResponseCache {
     entries: Mutex<Entries>,
     pub(crate) hits: Counter,
     misses: Counter,
+    /// The hits that have taken the short path.
+    pub(crate) short_loads: Counter,
+    /// Saves that were skipped because they equal a cached response.
+    pub(crate) short_saves: Counter,
 }
 
 impl ResponseCache {
@@ -115,6 +126,8 @@ impl ResponseCache {
             }),
             hits: counter!("psp_http_cache_hits_total"),
             misses: counter!("psp_http_cache_misses_total"),
+            short_loads: counter!("psp_http_short_paths_total", "kind" => "load"),
+            short_saves: counter!("psp_http_short_paths_total", "kind" => "save"),
         }
     }
 
@@ -179,6 +192,7 @@ mod tests {
             name: None,
             body: vec![0; mebibytes << 20].into(),
             coding: Coding::Identity,
+            state_hash: None,
             warnings: Vec::new(),
             cookies_end: CookiesEnd::default(),
             horizon: UnixMillis(0),

@@ -18,9 +18,8 @@ use axum::body::{Body, HttpBody};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::FutureExt;
-use http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use http::header::{self, HeaderName, HeaderValue};
 use http::request::Parts;
-use http::uri::{PathAndQuery, Uri};
 use http::{Method, Request, StatusCode, Version};
 use secrecy::SecretString;
 use tokio::time::Instant;
@@ -33,12 +32,12 @@ use crate::admit::{Admitted, RateLimitStatus};
 use crate::app::App;
 use crate::auth::Identity;
 use crate::call::{Call, is_from_console, wait_for_regions};
-use crate::config::LimitsConfig;
 use crate::console::{self, Audience, PublicCall};
 use crate::error::{ApiError, Code};
 use crate::limits::{ConnectionPermit, holder};
+use crate::request_head::{check_head, request_id, target};
 use crate::respond::{append_warning, empty};
-use crate::routes::{self, Action, ConsoleUse, Handler, Matched, NoHandler, Route};
+use crate::routes::{self, Action, ConsoleUse, Handler, Matched, NoHandler, Route, cached_loads};
 use crate::{caller, client_address, cors, discovery, path, request_span};
 
 /// `X-Request-Id`.
@@ -47,8 +46,6 @@ pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id"
 const KEY_EXPIRES: HeaderName = HeaderName::from_static("psp-key-expires");
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const READYZ: &str = "/readyz";
-/// Longest request id that is accepted from a client, in bytes.
-const MAX_REQUEST_ID: usize = 128;
 
 /// Answers the requests of a connection. Cheap to clone.
 #[derive(Clone)]
@@ -87,7 +84,7 @@ impl Server {
         let matched = routes::find(&method, &path);
         let app = &self.app;
         let mut span = request_span::begin(&request);
-        // The future has some 14 KB. It is pinned here, so that wrapping and awaiting it copy only a pointer.
+        // The future is pinned here, so that wrapping and awaiting it copy only a pointer.
         let routed = pin!(self.route(request, &path, key, &matched));
         let outcome = catch_panic(spans::within(span.context(), routed)).await;
         let refused = outcome.as_ref().err().map(ApiError::code);
@@ -211,17 +208,52 @@ impl Server {
     ) -> Result<Response, ApiError> {
         let (mut parts, body) = request.into_parts();
         let mut admitted = admit(&self.app, identity, &mut parts, route).await?;
-        let (caller, method) = (identity.clone(), parts.method.clone());
-        let warnings = route.operation.query_warnings(parts.uri.query());
+        let method = parts.method.clone();
         let endpoints =
-            (self.app.discovery).endpoints(&parts.headers, &caller, &*self.app.sessions);
+            (self.app.discovery).endpoints(&parts.headers, identity, &*self.app.sessions);
+        let cached = match (handler, matched.parameters.id) {
+            (Ok(Handler::Read), Some(session)) => {
+                cached_loads::answer(&self.app, identity, &parts, session).await
+            }
+            _ => None,
+        };
+        let outcome = if let Some(response) = cached {
+            Ok(response)
+        } else {
+            let request = Request::from_parts(parts, body);
+            let handled = self.handle(identity, request, matched, route, handler, &admitted);
+            // The future has some 14 KB, which the short path neither allocates nor copies.
+            Box::pin(handled).await
+        };
+        self.account(
+            identity,
+            &method,
+            admitted.is_counted,
+            admitted.daily_call.as_mut(),
+            with_endpoints(outcome, endpoints),
+        )
+    }
+
+    /// Runs the handler of an admitted request.
+    async fn handle(
+        &self,
+        identity: &Identity,
+        request: Request<Body>,
+        matched: &Matched<'_>,
+        route: &Route,
+        handler: Result<Handler, NoHandler>,
+        admitted: &Admitted,
+    ) -> Result<Response, ApiError> {
+        let (parts, body) = request.into_parts();
+        let (caller, is_safe) = (identity.clone(), parts.method.is_safe());
+        let warnings = route.operation.query_warnings(parts.uri.query());
         let permit = &admitted.permit;
         let carried_out = pin!(async {
             route.needs.check(&caller)?;
             route.check_standing(caller.access.standing, &parts)?;
             let handler = handler?;
             route.operation.check_format(&*self.app.tenancy)?;
-            if !method.is_safe() {
+            if !is_safe {
                 routes::check_honored(&route.operation, &parts)?;
             }
             let call = Call::new(&self.app, caller, parts, body, matched.parameters, permit);
@@ -229,13 +261,13 @@ impl Server {
                 check_name(&call.caller, name)?;
             }
             if !route.waits {
-                // Pinned for the same reason as in `answer`: awaiting it by value would copy it.
+                // Pinned, because awaiting it by value would copy it.
                 return pin!(handler.run(call)).await;
             }
             let (app, permit) = (Arc::clone(&self.app), Arc::clone(permit));
             let waited =
                 async move { wait_for_regions(&app, &*permit, Box::pin(handler.run(call))).await };
-            if route.control && !method.is_safe() {
+            if route.control && !is_safe {
                 // In a task of its own, a change is completed and audited even if the client disconnects. The rate
                 // limit of audited changes limits the number of these tasks.
                 let task = self
@@ -256,13 +288,7 @@ impl Server {
                 append_warning(response.headers_mut(), warning);
             }
         }
-        self.account(
-            identity,
-            &method,
-            admitted.is_counted,
-            admitted.daily_call.as_mut(),
-            with_endpoints(outcome, endpoints),
-        )
+        outcome
     }
 
     /// Authenticates a request. `key` and `session` are those in the path.
@@ -432,38 +458,6 @@ fn with_endpoints(
     }
 }
 
-/// The request target for handlers, without the key.
-fn target(path: &str, sent: &Uri) -> Result<Uri, ApiError> {
-    let text = match sent.query() {
-        Some(query) => format!("{path}?{query}"),
-        None => path.to_owned(),
-    };
-    let target = PathAndQuery::try_from(text);
-    let target = target.map_err(|_not_a_path| ApiError::from(Code::InvalidRequest))?;
-    let mut parts = sent.clone().into_parts();
-    parts.path_and_query = Some(target.clone());
-    Ok(Uri::from_parts(parts).unwrap_or_else(|_no_scheme| target.into()))
-}
-
-fn check_head(request: &Request<Body>, limits: &LimitsConfig) -> Result<(), ApiError> {
-    let target = request
-        .uri()
-        .path_and_query()
-        .map_or(0, |target| target.as_str().len());
-    if target > limits.header_bytes {
-        return Err(Code::TargetTooLong.into());
-    }
-    let headers = request.headers();
-    let bytes: usize = headers
-        .iter()
-        .map(|(name, value)| name.as_str().len() + value.len())
-        .sum();
-    if headers.len() > limits.headers || bytes > limits.header_bytes {
-        return Err(Code::HeadersTooLarge.into());
-    }
-    Ok(())
-}
-
 /// The answer to a `HEAD` request: without a body, but with the length that it would have. This includes errors.
 fn without_body(response: Response) -> Response {
     let (mut parts, body) = response.into_parts();
@@ -473,20 +467,4 @@ fn without_body(response: Response) -> Response {
             .insert(header::CONTENT_LENGTH, HeaderValue::from(length));
     }
     Response::from_parts(parts, Body::empty())
-}
-
-/// The client's id for its request if it is valid, else a random one.
-fn request_id(headers: &HeaderMap) -> String {
-    let own = headers
-        .get(REQUEST_ID)
-        .and_then(|value| value.to_str().ok());
-    let fit = |id: &&str| {
-        !id.is_empty()
-            && id.len() <= MAX_REQUEST_ID
-            && id
-                .bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || b"-_.:/+=".contains(&byte))
-    };
-    own.filter(fit)
-        .map_or_else(|| hex::encode(rand::random::<[u8; 16]>()), str::to_owned)
 }

@@ -21,7 +21,7 @@ use crate::response_cache::{MAX_AGE, Rendered};
 
 /// Bodies up to this size are searched, and usual states converted, on the runtime's thread. That takes less time than
 /// another conversion of [`INLINE_BYTES`].
-const SNIFF_INLINE_BYTES: usize = 256 * 1024;
+pub(super) const SNIFF_INLINE_BYTES: usize = 256 * 1024;
 /// A conversion that could write more runs on a blocking thread, however short its input is.
 const MAX_INLINE_OUTPUT_BYTES: usize = 4 * 1024 * 1024;
 /// A conversion that could write more waits for its turn.
@@ -179,8 +179,17 @@ impl View {
         };
         let has = forms::Storage::of(&stored.sections);
         let parts = |Exported { body, warnings }| (Bytes::from(body), warnings);
+        let mut state_hash = None;
         let (body, mut warnings) = match self.clone() {
-            Self::Tagged(Format::Tool(output)) => parts(export(stored.sections, output).await?),
+            Self::Tagged(Format::Tool(output)) => {
+                if let Some(usual) = export_usual(&stored.sections, output) {
+                    let is_whole = forms::is_whole_in_its_state(&stored.sections);
+                    state_hash = is_whole.then(|| blake3::hash(&usual.body));
+                    parts(usual)
+                } else {
+                    parts(sized(size, move || forms::export(&stored.sections, output)).await??)
+                }
+            }
             Self::Tagged(format) => (render(stored, format).await?, Vec::new()),
             Self::SeleniumAt(url) => parts(
                 sized(size, move || {
@@ -206,6 +215,7 @@ impl View {
             name,
             body,
             coding: Coding::Identity,
+            state_hash,
             warnings,
             cookies_end,
             horizon,
@@ -213,14 +223,10 @@ impl View {
     }
 }
 
-/// A login in a tool's form.
-async fn export(sections: Sections, output: Output) -> Result<Exported, ApiError> {
-    let usual = (sections.len() <= SNIFF_INLINE_BYTES)
-        .then(|| forms::export_usual_state(&sections, output));
-    Ok(match usual.flatten() {
-        Some(exported) => exported,
-        None => sized(sections.len(), move || forms::export(&sections, output)).await??,
-    })
+/// A login in a tool's form, if that is quick enough for the runtime's thread.
+fn export_usual(sections: &Sections, output: Output) -> Option<Exported> {
+    let is_short = sections.len() <= SNIFF_INLINE_BYTES;
+    is_short.then(|| forms::export_usual_state(sections, output))?
 }
 
 /// The document of a session.

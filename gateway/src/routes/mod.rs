@@ -5,6 +5,7 @@
 //! | `sessions` | version 2: create, change, delete, clean |
 //! | `reads`, `lists` | version 2: read, stats; list, search |
 //! | `forms` | for these routes: the forms of tools |
+//! | `cached_loads`, `unchanged_saves` | for these routes: short paths that use cached responses |
 //! | `named_writes` | for these routes: writes by name |
 //! | `submit` | for these routes: passes a write to the store, and waits for turns |
 //! | `sharing` | locks, sites, refreshes and reports of health |
@@ -39,6 +40,7 @@ mod activity;
 mod admin;
 mod birth;
 mod browsers;
+pub(crate) mod cached_loads;
 mod changes;
 mod conflicts;
 mod edges;
@@ -66,6 +68,7 @@ mod sharing;
 mod submit;
 mod table;
 mod tenants;
+mod unchanged_saves;
 mod v1;
 mod watch;
 mod webhooks;

@@ -53,7 +53,7 @@ pub(super) async fn write_named(
     if base_session.is_some_and(|session| visible(&call.caller, session).is_err()) {
         return Err(Code::BaseTooOld.into());
     }
-    let may_create = is_put && condition.is_none() && !has_base;
+    let may_create = is_put && condition.is_none() && !has_base && !request.options.only_skips;
     let needs_admission = may_create && new_sessions::needs_admission(call)?;
     let write = NamedWrite {
         name,

@@ -7,6 +7,7 @@ use std::pin::pin;
 
 use api::sessions::{Cleaned, Status};
 use axum::response::Response;
+use bytes::Bytes;
 use document::forms::{Form, Imported};
 use http::StatusCode;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -24,6 +25,7 @@ use super::sharing::input::lock_token;
 use super::sharing::locks;
 use super::sharing::saves::{self, SiteOptions};
 use super::submit::{Target, submit};
+use super::unchanged_saves::{self, SavedVersion};
 use crate::address::Address;
 use crate::answers::{self, outcome};
 use crate::body::ReceivedBody;
@@ -37,7 +39,7 @@ use crate::respond::{Answer, empty, insert_name};
 const PREFERENCE_APPLIED: HeaderName = HeaderName::from_static("preference-applied");
 const LEADER: HeaderName = HeaderName::from_static("psp-leader");
 /// The preference for writing nothing if the session has the content already.
-const SKIP_UNCHANGED: &str = "skip-unchanged";
+pub(super) const SKIP_UNCHANGED: &str = "skip-unchanged";
 /// The preference for releasing the lock after a save.
 const RELEASE: &str = "release";
 
@@ -91,6 +93,9 @@ pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
     let sites = saves::options(&call)?;
     let named = forms::named_form(&call)?;
     let body = call.body().await?;
+    if let Some(skipped) = unchanged_saves::skip(&call, &address, &body).await? {
+        return skipped.of_put(&call).await;
+    }
     let Imported {
         body: document,
         mut warnings,
@@ -114,18 +119,11 @@ pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
         let applied = HeaderValue::from_static(RELEASE);
         done.headers.append(PREFERENCE_APPLIED, applied);
     }
-    let has_created = done.reply.version == Version::FIRST && !done.reply.report.is_skipped;
     if is_empty {
-        warnings.push(Imported::empty_warning(has_created).to_owned());
+        warnings.push(Imported::empty_warning(done.has_created()).to_owned());
     }
     done.warnings = warnings;
-    if has_created {
-        return done.created(&call, Format::Psp).await;
-    }
-    done.answer(StatusCode::OK, Status::Updated, Format::Psp)
-        .await?
-        .send(&call)
-        .await
+    done.of_put(&call).await
 }
 
 /// Whether the query has `replace=login`.
@@ -216,6 +214,8 @@ pub(super) struct Write {
     /// Whether the write must store its idempotency key, and so is never skipped.
     stores_key: bool,
     sites: Option<Box<SiteOptions>>,
+    /// See [`Self::unchanged`].
+    repeats: Option<SavedVersion>,
 }
 
 impl Write {
@@ -228,6 +228,16 @@ impl Write {
             ignores_lock: false,
             stores_key: false,
             sites: None,
+            repeats: None,
+        }
+    }
+
+    /// A write that is skipped if the session still has this version, and refused otherwise.
+    pub(super) fn unchanged(address: Address, saved: SavedVersion, body: ReceivedBody) -> Self {
+        let nothing = WriteOp::Patch(Blob(Bytes::from_static(b"{}")));
+        Self {
+            repeats: Some(saved),
+            ..Self::new(Some(address), nothing, body)
         }
     }
 
@@ -252,6 +262,19 @@ pub(super) struct AppliedWrite {
 }
 
 impl AppliedWrite {
+    fn has_created(&self) -> bool {
+        self.reply.version == Version::FIRST && !self.reply.report.is_skipped
+    }
+
+    /// Sends the answer to a `PUT`.
+    async fn of_put(self, call: &Call) -> Result<Response, ApiError> {
+        if self.has_created() {
+            return self.created(call, Format::Psp).await;
+        }
+        let answer = self.answer(StatusCode::OK, Status::Updated, Format::Psp);
+        answer.await?.send(call).await
+    }
+
     /// Sends the answer to a write that has created its session.
     async fn created(self, call: &Call, form: Format) -> Result<Response, ApiError> {
         let location = HeaderValue::from_str(&format!("/api/v2/sessions/{}", self.reply.session));
@@ -328,10 +351,11 @@ pub(super) async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite,
         session,
         request: new_request_id(),
         not_after: call.app.clock.now().plus(deadline.time),
-        if_match: match (creates, only_creates) {
-            (true, _) => None,
-            (false, true) => Some(Vec::new()),
-            (false, false) => call.if_match()?,
+        if_match: match write.repeats {
+            Some(saved) => Some(vec![saved.version]),
+            None if creates => None,
+            None if only_creates => Some(Vec::new()),
+            None => call.if_match()?,
         },
         idempotency,
         want_document: !minimal && has_body,
@@ -345,6 +369,7 @@ pub(super) async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite,
                 && !write.stores_key
                 && prefers(call, SKIP_UNCHANGED)?
                 && !prefers(call, STRICT)?,
+            only_skips: write.repeats.is_some(),
             lock: lock_token(call)?,
             ignores_lock: write.ignores_lock,
             no_delete: call.caller.access.no_delete,
@@ -359,7 +384,10 @@ pub(super) async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite,
         Some(Address::Name(name)) => Target::Name {
             name,
             only_creates,
-            base_session: write.sites.and_then(|sites| sites.base_session),
+            base_session: match write.repeats {
+                Some(saved) => Some(saved.session),
+                None => write.sites.and_then(|sites| sites.base_session),
+            },
         },
     };
     let mut reply = pin!(submit(call, &target, request, deadline)).await?;

@@ -39,7 +39,8 @@ pub(super) async fn submit(
 ) -> Result<WriteReply, ApiError> {
     let is_new = matches!(target, Target::New);
     let end = if is_new { deadline.at } else { deadline.latest };
-    let copy = (!is_new && request.options.lock.is_none()).then(|| request.clone());
+    let may_wait = !is_new && request.options.lock.is_none() && !request.options.only_skips;
+    let copy = may_wait.then(|| request.clone());
     match (pin!(try_once(call, target, request, end)).await, copy) {
         (Err(refusal), Some(request)) if refusal.is_turn() => {
             let place = call.app.admission.acquire_lock_wait(call.caller.tenant);

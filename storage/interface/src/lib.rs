@@ -48,6 +48,7 @@ use async_trait::async_trait;
 use bincode::{Decode, Encode};
 use document::{CleanReport, Sections};
 use model::id::{RegionId, RequestId, SessionId, SessionKey, TenantId, Version};
+use model::name::SessionName;
 use model::scope::KeyScope;
 use model::shard::{IdempotencyTag, Revision};
 use model::tagged::Added;
@@ -248,6 +249,17 @@ pub trait Sessions: Send + Sync + 'static {
     /// The uses of sessions and API keys. `None` if the store does not count them.
     fn activity(&self) -> Option<&dyn ActivityLog> {
         None
+    }
+
+    /// Whether a linearizable read by an unrestricted key, by this name if one is given, would find this version and have
+    /// nothing to record or to warn of. `false` if this node cannot tell quickly: [`Self::read`] decides then.
+    async fn is_current(
+        &self,
+        _key: SessionKey,
+        _name: Option<&SessionName>,
+        _version: Version,
+    ) -> bool {
+        false
     }
 
     /// Applies a write once, and answers when a quorum has it on disk. It retries with the same request id until

@@ -44,11 +44,14 @@ pub struct WriteOptions {
     pub turn_wait: Duration,
     /// For [`ShareOp::Release`](crate::ShareOp::Release): what the next holders learn. Needs format 16.
     pub failure: Option<Box<LockFailure>>,
+    /// Whether a write that is not skipped is refused as [`VersionMismatch`](crate::Refused::VersionMismatch), and does not
+    /// wait for turns. It needs `if_match`, and format 17.
+    pub only_skips: bool,
 }
 
 tagged_fields!(WriteOptions {} optional {
     1: wants_report, 2: replaces_login, 3: predecessor, 4: skip_unchanged, 5: lock, 6: by_site, 7: ignores_lock,
-    8: by, 9: no_delete, 10: is_turn, 11: turn_wait, 12: failure, 13: keeps_turn
+    8: by, 9: no_delete, 10: is_turn, 11: turn_wait, 12: failure, 13: keeps_turn, 14: only_skips
 });
 
 /// What the leader has noticed in a write.

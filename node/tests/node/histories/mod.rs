@@ -21,6 +21,7 @@ mod retention;
 mod saves;
 mod served;
 mod sharing;
+mod short_paths;
 mod webhooks;
 
 use std::ops::Range;

@@ -11,6 +11,7 @@ use interface::{
     WriteReply, WriteRequest,
 };
 use model::id::{GroupId, RegionId, SessionId, SessionKey, TenantId, Version};
+use model::name::SessionName;
 use model::placement;
 use model::shard::Revision;
 use model::tenant::{Actor, Policy};
@@ -112,6 +113,16 @@ impl Sessions for Service {
         permit: &dyn RunPermit,
     ) -> Result<ReadReply, Failure> {
         self.parts.reads.read(&request, permit).await
+    }
+
+    async fn is_current(
+        &self,
+        key: SessionKey,
+        name: Option<&SessionName>,
+        version: Version,
+    ) -> bool {
+        let has_name = |name| self.parts.names.is_cached_for(name, key, version);
+        name.is_none_or(has_name) && self.parts.reads.is_current(key, version).await
     }
 
     async fn revisions(

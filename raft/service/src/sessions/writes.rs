@@ -73,6 +73,11 @@ const fn is_at_limit(error: &TryError) -> bool {
     )
 }
 
+/// Whether a write has options, and means the same to an older leader without them.
+fn may_drop_options(request: &WriteRequest) -> bool {
+    !is_default(&request.options) && !uses_sharing(request) && !request.options.only_skips
+}
+
 /// The answer to a refused request for the lock or the sites, of which an earlier try may have been applied.
 fn after_unknown_try(op: &ShareOp, refused: &Refused) -> Failure {
     match (op, refused) {
@@ -396,7 +401,7 @@ impl Writes {
                 Ok(Reply::Written(reply, replicated)) => break (*reply, replicated),
                 Ok(_) => return Err(TryError::Unknown),
                 Err(RemoteCallError::Failed(TryError::NotReady(NotReadyReason::NotUnderstood)))
-                    if !is_older && !is_default(&request.options) && !uses_sharing(request) => {}
+                    if !is_older && may_drop_options(request) => {}
                 Err(error) => return Err(error.into_write_error()),
             }
             let (bytes, request) = (body_bytes(&request.op), request.clone());

@@ -86,6 +86,13 @@ pub fn export_usual_state(sections: &Sections, output: Output) -> Option<Exporte
     })
 }
 
+/// For a document that [`export_usual_state`] converts: whether a save of that state would change nothing, and have no warning
+/// about its text.
+#[must_use]
+pub fn is_whole_in_its_state(sections: &Sections) -> bool {
+    usual::is_imported_state(sections)
+}
+
 fn export_state(
     sections: &Sections,
     encoding: Option<Encoding>,

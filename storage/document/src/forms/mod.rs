@@ -46,7 +46,7 @@ pub(crate) use address::{MAX_HOST, canonical_host, canonical_path};
 pub(crate) use cookie::Cookie;
 pub use export::{
     Exported, Output, cookie_header, export, export_usual_state, has_doubtful_cookies,
-    selenium_cookies, stored_cookie_warnings,
+    is_whole_in_its_state, selenium_cookies, stored_cookie_warnings,
 };
 pub use import::{Form, check_login, import, import_for, import_usual_state};
 pub use imported::{Imported, Storage};

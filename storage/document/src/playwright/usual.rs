@@ -26,17 +26,8 @@ const MAX_COOKIES: usize = 4096;
 
 /// The document of a checked state in which all cookies are usual too, each once.
 pub(crate) fn import_state(state: &[u8]) -> Option<(Vec<u8>, Storage)> {
-    let mut cookies = Vec::with_capacity(64);
-    let rest = after_list(state.strip_prefix(b"{\"cookies\":")?, |cookie| {
-        if cookies.len() < MAX_COOKIES {
-            cookies.push(cookie);
-        }
-    })?
-    .strip_prefix(b",\"origins\":")?;
-    cookies.sort_unstable();
-    if cookies.len() == MAX_COOKIES || !cookies.is_sorted_by(|one, next| one != next) {
-        return None;
-    }
+    let (cookies, rest) = after_distinct_cookies(state.strip_prefix(b"{\"cookies\":")?)?;
+    let rest = rest.strip_prefix(b",\"origins\":")?;
     let (head, origins) = (
         state.get(1..state.len().checked_sub(rest.len())?)?,
         rest.strip_suffix(b"}")?,
@@ -51,11 +42,36 @@ pub(crate) fn import_state(state: &[u8]) -> Option<(Vec<u8>, Storage)> {
     Some((
         document,
         Storage {
-            has_cookies: !cookies.is_empty(),
+            has_cookies: cookies > 0,
             has_origins: origins != b"[]",
             has_databases: false,
         },
     ))
+}
+
+/// The length of the list with which a checked text begins, and what follows it, if all its cookies are usual and differ.
+fn after_distinct_cookies(text: &[u8]) -> Option<(usize, &[u8])> {
+    let mut cookies = Vec::with_capacity(64);
+    let rest = after_list(text, |cookie| {
+        if cookies.len() < MAX_COOKIES {
+            cookies.push(cookie);
+        }
+    })?;
+    cookies.sort_unstable();
+    let are_distinct = cookies.len() < MAX_COOKIES && cookies.is_sorted_by(|one, next| one != next);
+    are_distinct.then_some((cookies.len(), rest))
+}
+
+/// Whether a document for which [`export_state`] has a result is as [`import_state`] would leave it, and has cookies.
+pub(crate) fn is_imported_state(sections: &Sections) -> bool {
+    let cookies = sections
+        .text(Field::Cookies)
+        .and_then(after_distinct_cookies);
+    cookies.is_some_and(|(count, _)| count > 0)
+        && sections.text(Field::Origins).is_some()
+        && sections.text(Field::IndexedDb).is_some()
+        && sections.text(Field::Playwright).is_some()
+        && sections.rest.is_empty()
 }
 
 /// The state of a document that has only usual cookies and origins.

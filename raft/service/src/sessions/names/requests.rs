@@ -216,6 +216,20 @@ impl Names {
         }
     }
 
+    /// Whether a read by this name would try this session first, and take this version as proof of its name.
+    pub(crate) fn is_cached_for(
+        &self,
+        name: &SessionName,
+        key: SessionKey,
+        version: Version,
+    ) -> bool {
+        let cached = self.name_cache.get(key.tenant, name);
+        let is_bound = cached.is_some_and(|cached| {
+            cached.binding.session == key.session && cached.binding.epoch == version.epoch
+        });
+        is_bound && !self.homes.is_home_lost(key.session)
+    }
+
     /// See [`interface::NamedSessions::resolve`].
     pub(super) async fn resolve(
         &self,

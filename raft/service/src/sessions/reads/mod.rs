@@ -7,6 +7,7 @@
 //! asked.
 
 mod answer;
+mod current;
 pub(crate) mod history;
 mod replica_read;
 pub(crate) mod revisions;

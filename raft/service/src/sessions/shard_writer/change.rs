@@ -270,7 +270,7 @@ impl ShardWriter {
                 Ok(Err(Refused::Expired { at }))
             }
             // The condition of a save that only creates has waited for the merge.
-            Ok(change) => Ok(job.permits(version).map(|()| Change {
+            Ok(change) => Ok(job.permits_change(version, &change).map(|()| Change {
                 before: Some(live.plain_bytes),
                 room,
                 ..change

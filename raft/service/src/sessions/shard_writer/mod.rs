@@ -129,6 +129,14 @@ impl WriteJob<'_> {
         sections.summary().is_in(self.request.scope.as_ref())
     }
 
+    /// Whether the request permits this change of the current version.
+    fn permits_change(&self, current: Version, change: &Change) -> Result<(), Refused> {
+        if self.request.options.only_skips && !change.is_skipped {
+            return Err(Refused::VersionMismatch { current });
+        }
+        self.permits(current)
+    }
+
     /// Whether the client's condition permits this version.
     fn permits(&self, current: Version) -> Result<(), Refused> {
         match &self.request.if_match {
