@@ -207,6 +207,11 @@ bench: ## Measure ours over clients and over size: a table, and pictures in .run
 	@.ci/build release --bin pspd --bin bench-ours
 	target/release/bench-ours
 
+bench-agents: ## Find how many agents three nodes carry, alone on the machine (AGENTS=2000,3000 chooses the numbers)
+	@.ci/setup build
+	@.ci/build release --bin pspd --bin bench-agents
+	target/release/bench-agents $(if $(AGENTS),--agents $(AGENTS))
+
 bench-growth: ## Measure what more sessions, shards and nodes cost; tables and pictures in .run/growth, alone on the machine (ONLY=scale-out)
 	@.ci/setup build
 	@.ci/build release --bin pspd --bin bench-growth

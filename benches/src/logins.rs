@@ -62,6 +62,24 @@ impl Logins {
         }
     }
 
+    /// Moves all hosts to the site `example.com`.
+    #[must_use]
+    pub(crate) fn at_one_site(mut self) -> Self {
+        for pattern in self.patterns.iter_mut().flatten() {
+            for other in ["example.org", "example.io", "example.net", "example.tv"] {
+                *pattern = pattern.replace(other, "example.com");
+            }
+        }
+        self
+    }
+
+    /// The body of a login after three of its cookies have changed.
+    pub(crate) fn rotate(&self, key: usize) -> Bytes {
+        let (whole, tokens) = self.changes[key].get();
+        self.changes[key].set((whole, tokens + 1));
+        self.body(key)
+    }
+
     /// The login of the next request.
     pub(crate) fn choose(&self, rng: &mut impl Rng) -> usize {
         let (all, busy) = (self.changes.len(), self.changes.len() / 5);

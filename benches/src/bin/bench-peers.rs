@@ -35,11 +35,11 @@ struct Args {
     /// Warm-up time before each load, in seconds.
     #[arg(long, default_value_t = 3.0)]
     warm_up: f64,
-    /// Compare with these systems only: psp-leaders, psp-no-skip, psp-access-log, etcd, nats, redis, valkey, postgres,
-    /// nginx, reference.
+    /// Compare with these systems only: psp-leaders, baseline-leaders, psp-no-skip, psp-access-log, etcd, nats, redis,
+    /// valkey, postgres, nginx, reference.
     #[arg(long, value_delimiter = ',')]
     only: Vec<System>,
-    /// Run these loads only: users, users-open, loads-64k, saves-64k,
+    /// Run these loads only: users-gzip, users, users-open, loads-4k, loads-64k, saves-64k,
     /// writes-c1, writes-c16, writes-c64, reads-c64, local-c64, writes-c64-64k, kill.
     #[arg(long, value_delimiter = ',', value_parser = parse_load)]
     cases: Vec<Case>,
@@ -124,6 +124,7 @@ impl Args {
         let wanted = |system: &System| match system {
             System::Psp => true,
             System::Baseline => self.baseline.is_some(),
+            System::BaselineAtLeaders if self.baseline.is_none() => false,
             _ => self.only.is_empty() || self.only.contains(system),
         };
         SYSTEMS.into_iter().filter(wanted).collect()
@@ -152,7 +153,8 @@ async fn run_rounds(args: &Args) -> Result<u32, String> {
     for round in 1..=count {
         for system in &systems {
             let mut paths = paths.clone();
-            if let (System::Baseline, Some(baseline)) = (system, &args.baseline) {
+            let is_baseline = matches!(system, System::Baseline | System::BaselineAtLeaders);
+            if let Some(baseline) = args.baseline.as_ref().filter(|_| is_baseline) {
                 paths.pspd.clone_from(baseline);
             }
             let mut on_result = |measured: Measured| {
@@ -197,7 +199,7 @@ async fn run_turn(
         System::Psp | System::Baseline => {
             run_system::<psp::Psp>(paths, system, plan, round, on_result).await
         }
-        System::PspAtLeaders => {
+        System::PspAtLeaders | System::BaselineAtLeaders => {
             run_system::<psp::PspAtLeaders<true>>(paths, system, plan, round, on_result).await
         }
         System::PspNoSkip => {

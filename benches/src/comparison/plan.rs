@@ -23,6 +23,8 @@ pub enum System {
     PspAccessLog,
     /// Another program of PSP Edge, with the clients of [`Self::Psp`].
     Baseline,
+    /// That program, with the clients of [`Self::PspAtLeaders`].
+    BaselineAtLeaders,
     /// etcd.
     Etcd,
     /// NATS JetStream.
@@ -40,10 +42,11 @@ pub enum System {
 }
 
 /// All systems, PSP Edge first.
-pub const SYSTEMS: [System; 12] = [
+pub const SYSTEMS: [System; 13] = [
     System::Psp,
     System::Baseline,
     System::PspAtLeaders,
+    System::BaselineAtLeaders,
     System::PspNoSkip,
     System::PspAccessLog,
     System::Etcd,
@@ -63,6 +66,7 @@ impl System {
             Self::Psp => "psp",
             Self::Baseline => "baseline",
             Self::PspAtLeaders => "psp-leaders",
+            Self::BaselineAtLeaders => "baseline-leaders",
             Self::PspNoSkip => "psp-no-skip",
             Self::PspAccessLog => "psp-access-log",
             Self::Valkey => "valkey",
@@ -79,6 +83,7 @@ impl System {
     pub(super) const fn folder(self) -> &'static str {
         match self {
             Self::Baseline => Self::Psp.name(),
+            Self::BaselineAtLeaders => Self::PspAtLeaders.name(),
             _ => self.name(),
         }
     }
@@ -87,7 +92,9 @@ impl System {
     #[must_use]
     pub fn supports(self, case: &Case) -> bool {
         match self {
-            Self::Psp | Self::Baseline | Self::PspAtLeaders | Self::Etcd | Self::Nats => true,
+            Self::Psp | Self::Baseline | Self::PspAtLeaders | Self::BaselineAtLeaders => true,
+            _ if case.accepts_gzip => false,
+            Self::Etcd | Self::Nats => true,
             // These setups have no automatic failover.
             Self::Redis | Self::Postgres => !case.kills(),
             // Valkey has no automatic failover either. Its `WAITAOF` takes up to a second unless another write follows,
@@ -131,6 +138,8 @@ pub struct Case {
     pub reads: u32,
     /// Set if the values are logins.
     pub mix: Option<Mix>,
+    /// Whether clients accept compressed responses, as the packages do.
+    pub accepts_gzip: bool,
     /// The consistency of reads.
     pub fresh: Consistency,
     /// Size of a value in bytes.
@@ -158,12 +167,18 @@ const fn case(name: &'static str, clients: usize, reads: u32, bytes: usize) -> C
         bytes,
         rate: None,
         mix: None,
+        accepts_gzip: false,
     }
 }
 
 /// All loads, in the order in which they run. The order matters: memory is measured after all loads of 4 KiB, and after
 /// the loss of a node the cluster gets no further load.
-pub const CASES: [Case; 11] = [
+pub const CASES: [Case; 13] = [
+    Case {
+        mix: Some(Mix::Users),
+        accepts_gzip: true,
+        ..case("users-gzip", 64, 900, 0)
+    },
     Case {
         mix: Some(Mix::Users),
         ..case("users", 64, 900, 0)
@@ -172,6 +187,10 @@ pub const CASES: [Case; 11] = [
         mix: Some(Mix::Users),
         rate: Some(1000.0),
         ..case("users-open", 64, 900, 0)
+    },
+    Case {
+        mix: Some(Mix::Even(4 * KIB)),
+        ..case("loads-4k", 64, 1000, 0)
     },
     Case {
         mix: Some(Mix::Even(64 * KIB)),

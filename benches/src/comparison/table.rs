@@ -170,6 +170,16 @@ pub struct Target {
     pub desired: f64,
 }
 
+impl Target {
+    /// No system is compared with itself, and clients that follow leaders only with their like.
+    fn applies_to(&self, ours: System) -> bool {
+        match self.peer {
+            System::BaselineAtLeaders => ours == System::PspAtLeaders,
+            peer => peer != ours,
+        }
+    }
+}
+
 /// A quantity in one load, which can be compared between systems.
 #[derive(Clone, Copy)]
 struct Compared {
@@ -195,14 +205,24 @@ const USERS: Compared = Metric::PerSecond.in_case("users", "requests/s of users'
 const WRITES: Compared = Metric::PerSecond.in_case("writes-c64", "writes/s, 64 clients");
 
 /// All targets.
-pub const TARGETS: [Target; 18] = [
+pub const TARGETS: [Target; 22] = [
+    Metric::Cpu
+        .in_case("loads-4k", "server CPU for a cached load of 4 KiB")
+        .with(System::BaselineAtLeaders, 0.6, 0.4),
+    USERS.with(System::Baseline, 1.25, 1.6),
+    Metric::PerSecond
+        .in_case("users-gzip", "requests/s of users' work with gzip")
+        .with(System::Baseline, 1.35, 1.8),
+    Metric::Memory
+        .in_case("users", "memory of a node in users' work")
+        .with(System::Baseline, 1.05, 0.8),
     USERS.with(System::Etcd, 3.0, 5.0),
     USERS.with(System::Valkey, 0.65, 1.1),
     USERS.with(System::Nats, 1.2, 2.0),
     Metric::PerSecond
         .in_case("loads-64k", "repeated loads/s of 64 KiB")
         .with(System::Nginx, 0.5, 1.0),
-    WRITES.with(System::Baseline, 1.0, 1.6),
+    WRITES.with(System::Baseline, 1.0, 1.25),
     WRITES.with(System::Etcd, 1.4, 2.5),
     WRITES.with(System::Nats, 0.75, 1.2),
     WRITES.with(System::Redis, 0.75, 1.2),
@@ -303,7 +323,7 @@ pub fn ratios(results: &[Measured], ours: System) -> String {
     let name = ours.name();
     let mut out = format!("\n| what | beside | {name}/peer | of the rounds | must | goal | |\n");
     out.push_str("|---|---|---|---|---|---|---|\n");
-    for target in TARGETS.iter().filter(|target| target.peer != ours) {
+    for target in TARGETS.iter().filter(|target| target.applies_to(ours)) {
         let Some((ratio, low, high)) = ratio(results, ours, target) else {
             continue;
         };

@@ -33,7 +33,8 @@ pub async fn run_system<P: Peer>(
     each: &mut dyn FnMut(Measured),
 ) -> Result<(), String> {
     // Each kind of values gets an empty system, so that memory and disk show only its own.
-    for cases in plan.cases.chunk_by(|one, other| one.mix == other.mix) {
+    let kind = |case: &Case| (case.mix, case.accepts_gzip);
+    for cases in plan.cases.chunk_by(|one, other| kind(one) == kind(other)) {
         if cases.iter().any(|case| system.supports(case)) {
             let (peer, folder) = (P::start(place).await?, place.folder.join(system.folder()));
             let (plan, nodes) = (
@@ -88,6 +89,7 @@ async fn loads<P: Peer>(
                 peer.store(limit).await?
             }
         };
+        store.accept_gzip(case.accepts_gzip);
         let mut load = plan.load(case, round);
         if let Some(mix) = case.mix {
             store.use_logins();

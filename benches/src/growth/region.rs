@@ -90,10 +90,10 @@ impl Region {
         status(self.dev.nodes.first().ok_or("there is no node")?).await
     }
 
-    /// Lowers the replicas of each shard to this number, and waits until no replica or leadership moves. A new region
-    /// has a replica on every node, unlike one that has grown to its size.
+    /// Sets the replicas of each shard to this number, and waits until no replica or leadership moves. A new region
+    /// of five or more nodes has five, unlike one that has grown from three.
     pub(super) async fn settle(&self, replicas: u16) -> Result<(), String> {
-        if self.dev.nodes.len() > usize::from(replicas) {
+        if self.dev.nodes.len() > 3 {
             let status = self.status().await?;
             let region = status.own_region().ok_or("the node knows no region")?;
             self.pspd(&["region", "replicas", &region.name, &replicas.to_string()])?;

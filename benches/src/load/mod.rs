@@ -93,6 +93,13 @@ impl Default for RequestStats {
 }
 
 impl RequestStats {
+    /// Counts a successful request.
+    pub(crate) fn record(&mut self, took: Duration) {
+        self.done += 1;
+        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        self.latency.saturating_record(micros);
+    }
+
     pub(crate) fn add(&mut self, other: &Self) {
         self.done += other.done;
         self.failed += other.failed;
@@ -291,7 +298,7 @@ fn bodies(load: &Load) -> u64 {
 }
 
 /// Measures these processes from one moment to another.
-async fn used(servers: Vec<u32>, from: Instant, to: Instant) -> Usage {
+pub(crate) async fn used(servers: Vec<u32>, from: Instant, to: Instant) -> Usage {
     sleep_until(from).await;
     let before = procs::usage(&servers);
     sleep_until(to).await;
@@ -397,11 +404,7 @@ impl<C: Connection> Client<C> {
         };
         match outcome {
             Ok(()) => {
-                let took = now.saturating_duration_since(due).as_micros();
-                counts.done += 1;
-                counts
-                    .latency
-                    .saturating_record(u64::try_from(took).unwrap_or(u64::MAX));
+                counts.record(now.saturating_duration_since(due));
                 if !reads {
                     self.ends.push(now);
                 }

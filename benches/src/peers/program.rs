@@ -15,13 +15,17 @@ pub struct Program {
 }
 
 impl Program {
-    /// Returns the command that runs a region on this machine.
+    /// Returns the command that runs a region on this machine. Each node gets the threads that it would choose on a machine
+    /// with its share of the processors, unless the settings say otherwise.
     pub(crate) fn dev(&self, nodes: u16, port: u16, data: &Path) -> Command {
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let threads = processors.div_ceil(nodes.max(1).into());
         let mut command = Command::new(&self.path);
         command
             .args(["dev", "--nodes", &nodes.to_string()])
             .args(["--port", &port.to_string(), "--data"])
             .arg(data)
+            .args(["--set", &format!("worker_threads={threads}")])
             .args(self.settings.iter().flat_map(|setting| ["--set", setting]));
         command
     }
@@ -56,7 +60,7 @@ fn the_nodes_get_the_settings_after_the_path() {
     assert!(
         command
             .get_args()
-            .skip(7)
+            .skip(9)
             .eq(["--set", "a=1", "--set", "b=2"])
     );
     assert_eq!(program.to_string(), "/pspd,a=1,b=2");

@@ -29,6 +29,12 @@ async fn led_shards(node: &Node) -> Result<(usize, usize), String> {
 }
 
 impl Psp {
+    /// Its nodes and its API key.
+    #[must_use]
+    pub const fn region(&self) -> &DevRegion {
+        &self.region
+    }
+
     async fn start_in(paths: &BenchPaths, folder: &str) -> Result<Self, String> {
         let folder = paths.create_empty_folder(folder)?;
         let data = folder.join("dev");

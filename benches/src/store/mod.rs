@@ -20,7 +20,7 @@ pub mod plain;
 pub mod postgres;
 pub mod psp;
 pub mod redis;
-mod wire;
+pub(crate) mod wire;
 
 use std::future::Future;
 
@@ -42,6 +42,9 @@ pub trait Store {
 
     /// Tells the clients that the values are [logins](crate::logins). Most stores treat all values alike.
     fn use_logins(&mut self) {}
+
+    /// Tells the clients whether to accept compressed responses. Most stores have none.
+    fn accept_gzip(&mut self, _accepts: bool) {}
 
     /// Connects a client. Clients are numbered from 0. The number decides which node a client uses.
     ///

@@ -52,6 +52,8 @@ pub struct Psp {
     follows_leaders: bool,
     /// Whether sessions go by name, in Playwright's form, with full answers.
     uses_logins: bool,
+    /// The `Accept-Encoding` of all requests.
+    codings: Option<HeaderValue>,
     /// The `Prefer` of a login's save.
     preference: Option<HeaderValue>,
     /// The sessions, by key.
@@ -86,6 +88,7 @@ impl Psp {
             limit,
             follows_leaders: false,
             uses_logins: false,
+            codings: None,
             preference: Some(HeaderValue::from_static("skip-unchanged")),
             sessions: Rc::default(),
             shared: Rc::new(RefCell::new(slots)),
@@ -205,6 +208,10 @@ impl Store for Psp {
         self.uses_logins = true;
     }
 
+    fn accept_gzip(&mut self, accepts: bool) {
+        self.codings = accepts.then(|| HeaderValue::from_static("gzip, deflate"));
+    }
+
     async fn connect(&self, client: usize) -> Result<PspConnection, String> {
         let node = client % self.nodes.len();
         let mut senders: Vec<_> = self.nodes.iter().map(|_| None).collect();
@@ -280,6 +287,9 @@ impl PspConnection {
         *request.uri_mut() = path.clone();
         let headers = request.headers_mut();
         headers.insert(header::AUTHORIZATION, self.store.credential.clone());
+        if let Some(codings) = &self.store.codings {
+            headers.insert(header::ACCEPT_ENCODING, codings.clone());
+        }
         if writes {
             const JSON: HeaderValue = HeaderValue::from_static("application/json");
             headers.insert(header::CONTENT_TYPE, JSON);

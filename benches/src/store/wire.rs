@@ -54,7 +54,7 @@ impl Wire {
 }
 
 /// Connects with `TCP_NODELAY`, so small packets are sent at once.
-pub(super) async fn dial(address: SocketAddr) -> Result<TcpStream, String> {
+pub(crate) async fn dial(address: SocketAddr) -> Result<TcpStream, String> {
     let fails = |error: std::io::Error| format!("{address}: {error}");
     let stream = TcpStream::connect(address).await.map_err(fails)?;
     stream.set_nodelay(true).map_err(fails)?;
@@ -71,7 +71,7 @@ pub(super) fn length(text: &[u8]) -> Result<usize, String> {
 }
 
 /// Returns an error if the work takes longer than `limit`.
-pub(super) async fn limited<T>(
+pub(crate) async fn limited<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, String>>,
 ) -> Result<T, String> {
