@@ -13,8 +13,8 @@
 //! which `make measure` runs, checks that the other clients' 99th percentile at most doubles.
 
 use std::io::Write as _;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::thread;
 use std::time::Duration;
 
@@ -66,6 +66,7 @@ const ABUSE: [&str; 6] = [
 ];
 /// Size of a bomb after decompression: larger than any session may be.
 const BOMB_BYTES: usize = 200 << 20;
+static BOMB: LazyLock<Vec<u8>> = LazyLock::new(packed);
 
 #[derive(Debug, Default)]
 /// What the abusive clients did, and what the gateway accepted.
@@ -100,6 +101,8 @@ async fn abuse_of_one_gateway_at_most_doubles_the_latency_of_other_clients() {
 /// Returns the other clients' 99th percentile without and with abuse. It also asserts that none of their requests
 /// fails, no process ends, and no body above the limit is accepted.
 async fn latency_under_abuse(phase: Duration) -> (Duration, Duration) {
+    // That takes seconds, which the phase of abuse must not lose.
+    LazyLock::force(&BOMB);
     let seed = seed();
     let (cluster, target) = cluster().await;
     let rules = Rules {
@@ -388,7 +391,7 @@ async fn watch(address: String, target: Target, counts: Arc<Counts>) {
 
 /// Sends a small body that decompresses into a large one.
 async fn bomb(target: Target, counts: Arc<Counts>) {
-    let body = bytes::Bytes::from(packed());
+    let body = bytes::Bytes::from_static(&BOMB);
     let mut period = interval(Duration::from_millis(100));
     loop {
         period.tick().await;
@@ -409,7 +412,7 @@ async fn bomb(target: Target, counts: Arc<Counts>) {
 
 /// The compressed body.
 fn packed() -> Vec<u8> {
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     let piece = vec![b'x'; 1 << 20];
     encoder.write_all(br#"{"description":""#).expect("memory");
     for _ in 0..BOMB_BYTES >> 20 {
