@@ -70,7 +70,7 @@ impl Default for LimitsConfig {
             connections_per_address: 12_288,
             requests_per_address: None,
             trusted_proxies: Vec::new(),
-            requests: 4096,
+            requests: 1024,
             body_bytes: 192 * 1024 * 1024,
             watches: 8192,
             subscriptions: 64,

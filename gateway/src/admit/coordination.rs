@@ -29,7 +29,7 @@ use crate::error::{ApiError, Code};
 use crate::headers::{LOCK, REPLAYED, ROTATION, has_preference};
 use crate::query::Query;
 
-/// A tenant's allowance on each node: calls per second, and in a burst. An agent of the benchmark makes 1.2 calls a
+/// A tenant's allowance on each node: calls per second, and in a burst. An agent of the benchmark makes about one call a
 /// second, so this is enough for all agents that a small node carries.
 const TENANT_CALLS: (u32, u32) = (2000, 12_000);
 /// The same for the reserve of one token.
