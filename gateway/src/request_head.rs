@@ -2,12 +2,13 @@
 
 use axum::body::Body;
 use http::uri::{PathAndQuery, Uri};
-use http::{HeaderMap, Request};
+use http::{HeaderMap, HeaderName, Request};
 
 use crate::config::LimitsConfig;
 use crate::error::{ApiError, Code};
-use crate::server::REQUEST_ID;
 
+/// `X-Request-Id`.
+pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// Longest request id that is accepted from a client, in bytes.
 const MAX_REQUEST_ID: usize = 128;
 

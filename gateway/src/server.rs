@@ -35,13 +35,11 @@ use crate::call::{Call, is_from_console, wait_for_regions};
 use crate::console::{self, Audience, PublicCall};
 use crate::error::{ApiError, Code};
 use crate::limits::{ConnectionPermit, holder};
-use crate::request_head::{check_head, request_id, target};
+use crate::request_head::{REQUEST_ID, check_head, request_id, target};
 use crate::respond::{append_warning, empty};
 use crate::routes::{self, Action, ConsoleUse, Handler, Matched, NoHandler, Route, cached_loads};
 use crate::{caller, client_address, cors, discovery, path, request_span};
 
-/// `X-Request-Id`.
-pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// Not a `PSP-Warning`, because clients cache no login that comes with one.
 const KEY_EXPIRES: HeaderName = HeaderName::from_static("psp-key-expires");
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
