@@ -243,7 +243,8 @@ impl Server {
         admitted: &Admitted,
     ) -> Result<Response, ApiError> {
         let (parts, body) = request.into_parts();
-        let (caller, is_safe) = (identity.clone(), parts.method.is_safe());
+        let caller = identity.clone();
+        let is_safe = parts.method.is_safe();
         let warnings = route.operation.query_warnings(parts.uri.query());
         let permit = &admitted.permit;
         let carried_out = pin!(async {

@@ -30,7 +30,7 @@ use crate::headers::{LOCK, REPLAYED, ROTATION, has_preference};
 use crate::query::Query;
 
 /// A tenant's allowance on each node: calls per second, and in a burst. An agent of the benchmark makes about one call a
-/// second, so this is enough for all agents that a small node carries.
+/// second, so this is enough for some 2,000 of them.
 const TENANT_CALLS: (u32, u32) = (2000, 12_000);
 /// The same for the reserve of one token.
 const TOKEN_CALLS: (u32, u32) = (2, 30);

@@ -45,8 +45,9 @@ pub(crate) async fn answer(
         Address::Name(name) => Some(name),
         Address::Id(_) => None,
     };
-    let of = SessionKey::new(caller.tenant, cached.session);
-    if !cached.is_plain(app.clock.now()) || !app.sessions.is_current(of, name, cached.version).await
+    let session = SessionKey::new(caller.tenant, cached.session);
+    if !cached.is_plain(app.clock.now())
+        || !app.sessions.is_current(session, name, cached.version).await
     {
         return None;
     }
@@ -81,7 +82,8 @@ fn format_of(query: Option<&str>) -> Option<Format> {
     parameters
         .next()
         .filter(|first| *first == "format=playwright")?;
-    let (mut encoding, mut is_whole) = (None, false);
+    let mut encoding = None;
+    let mut is_whole = false;
     for parameter in parameters {
         match parameter.split_once('=')? {
             ("whole", "true") if !is_whole => is_whole = true,

@@ -94,7 +94,7 @@ pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
     let named = forms::named_form(&call)?;
     let body = call.body().await?;
     if let Some(skipped) = unchanged_saves::skip(&call, &address, &body).await? {
-        return skipped.of_put(&call).await;
+        return skipped.answer_put(&call).await;
     }
     let Imported {
         body: document,
@@ -123,7 +123,7 @@ pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
         warnings.push(Imported::empty_warning(done.has_created()).to_owned());
     }
     done.warnings = warnings;
-    done.of_put(&call).await
+    done.answer_put(&call).await
 }
 
 /// Whether the query has `replace=login`.
@@ -267,7 +267,7 @@ impl AppliedWrite {
     }
 
     /// Sends the answer to a `PUT`.
-    async fn of_put(self, call: &Call) -> Result<Response, ApiError> {
+    async fn answer_put(self, call: &Call) -> Result<Response, ApiError> {
         if self.has_created() {
             return self.created(call, Format::Psp).await;
         }

@@ -69,7 +69,7 @@ fn may_skip(call: &Call) -> Result<bool, ApiError> {
 
 /// The newest cached version whose state is this body, in any of the spellings in which the client may have loaded it.
 fn cached_version(call: &Call, address: &Address, body: &[u8]) -> Option<SavedVersion> {
-    // Only such states have a hash. A state is hardly longer than its document.
+    // Only documents up to `SNIFF_INLINE_BYTES` get a hash, and their states are hardly longer.
     if body.len() > 2 * SNIFF_INLINE_BYTES {
         return None;
     }
