@@ -9,6 +9,11 @@ use crate::tablet::bytes_of;
 
 const LENGTH: usize = 20_000;
 
+/// Two of five values. From one half on, RocksDB would rewrite their files by itself, in a race with the steps.
+const fn is_deleted(number: u32) -> bool {
+    number % 5 < 2
+}
+
 #[test]
 fn a_compaction_in_steps_frees_scattered_values_within_its_room() {
     let fixture = Fixture::rocksdb();
@@ -20,7 +25,7 @@ fn a_compaction_in_steps_frees_scattered_values_within_its_room() {
     }
     store.checkpoint().unwrap().seal().unwrap();
     let mut txn = tablet.begin();
-    for number in (0..400).filter(|number| number % 2 == 1) {
+    for number in (0..400).filter(|number| is_deleted(*number)) {
         txn.delete(chunk(number));
     }
     tablet.commit(&txn, &400_u32.to_be_bytes()).unwrap();
@@ -28,7 +33,7 @@ fn a_compaction_in_steps_frees_scattered_values_within_its_room() {
 
     let refused = store.compact_in_steps(&|| 100_000, &|| true).unwrap_err();
     assert!(refused.to_string().contains("room for 100000"), "{refused}");
-    // The disk has room for a quarter of the live values.
+    // The disk has room for a fifth of the live values.
     let size = bytes_of(&fixture.path()) + 1_000_000;
     let steps = Cell::new(0);
     let room = || {
@@ -40,7 +45,7 @@ fn a_compaction_in_steps_frees_scattered_values_within_its_room() {
     assert!(bytes_of(&fixture.path()) < 5_000_000);
     let view = tablet.view();
     for number in 0..400 {
-        let expected = (number % 2 == 0).then(|| value(number, LENGTH));
+        let expected = (!is_deleted(number)).then(|| value(number, LENGTH));
         assert!(view.get(&chunk(number)).unwrap() == expected, "{number}");
     }
 }
