@@ -17,7 +17,8 @@ use crate::site::{self, SiteDigest};
 pub(super) struct Gains(BTreeSet<String>);
 
 impl Gains {
-    /// Compares the documents. Returns `None` without that if the save cannot improve any site's health.
+    /// Compares the documents. Returns `None` if no loss can improve a site's health: each site that may improve has a
+    /// new credential.
     pub(super) fn of(
         table: &SiteTable,
         stored: &Sections,
@@ -25,19 +26,29 @@ impl Gains {
         digests: &[SiteDigest],
         now: UnixMillis,
     ) -> Result<Option<Self>, DocumentError> {
-        let may_improve = |digest: &SiteDigest| {
+        let is_removed = |entry: &Entry| {
+            let found = digests.binary_search_by(|digest| digest.site.cmp(&entry.site));
+            entry.login.credentials.is_some() && found.is_err()
+        };
+        let may_improve = |digest: &&SiteDigest| {
             table.get(&digest.site).is_some_and(|entry| {
-                let changes_credentials = entry.login.credentials != digest.credentials;
+                let changes_credentials = entry.login.credentials != digest.credentials
+                    || table.any_in_group(entry, is_removed);
                 let has_better_end = entry.end_after_loss(&Login::of(digest), now) != digest.ends;
                 let may_end_alarm =
                     changes_credentials && table.any_in_group(entry, Entry::has_alarm);
                 entry.login.credentials.is_some() && (may_end_alarm || has_better_end)
             })
         };
-        if !digests.iter().any(may_improve) {
+        let improving = digests.iter().filter(may_improve);
+        let improving: BTreeSet<_> = improving.map(|digest| digest.site.clone()).collect();
+        if improving.is_empty() {
             return Ok(None);
         }
-        let mut sites = site::sites_with_new_credentials(stored, offered)?;
+        let mut sites = site::sites_with_new_credentials(stored, offered, &improving)?;
+        if improving.is_subset(&sites) {
+            return Ok(None);
+        }
         for old in site::digests(stored)? {
             let Ok(index) = digests.binary_search_by(|new| new.site.cmp(&old.site)) else {
                 continue;

@@ -166,3 +166,16 @@ fn a_new_token_in_storage_ends_an_alarm_although_a_cookie_has_gone() {
         assert_eq!(session.status(A).health, health);
     }
 }
+
+#[test]
+fn the_loss_of_a_site_ends_no_alarm_of_its_group() {
+    for rest in ["a=1 c=1@900000", "a=1 c=2@990000"] {
+        let mut session = Session::with("a=1 b=1 c=1@900000");
+        session.group(A, &[B]).unwrap();
+        session.report(A, false, 1).unwrap();
+        session.put(rest);
+        assert_eq!(session.status(A).health, Health::NeedsLogin, "{rest}");
+        session.put("a=1 b=2");
+        assert_eq!(session.status(A).health, Health::Unknown, "{rest}");
+    }
+}
