@@ -128,10 +128,11 @@ impl App {
             tasks: tasks.clone(),
             timeout: limits.request_timeout,
         };
+        let admission = Admission::new(&limits);
         Self {
             auth: Authenticator::new(&secrets.api_key),
             operator_keys: OperatorKeys::new(secrets.operator_key.as_slice()),
-            call_limits: CallLimits::new(&limits, ledger),
+            call_limits: CallLimits::new(&limits, ledger, admission.waits.clone()),
             address_rates: RateLimiter::default(),
             streams: Streams::default(),
             spending: SpendingCaps::default(),
@@ -142,7 +143,7 @@ impl App {
             tokens: SecretRing::new(Tokens::new(&secrets.cluster)),
             sealer: SecretRing::new(Sealer::new(&secrets.cluster)),
             signer: RwLock::new(Arc::new(Signer::new(&secrets.cluster))),
-            admission: Admission::new(&limits),
+            admission,
             metrics,
             call_counts: UnreportedCalls::default(),
             started: Instant::now(),

@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -94,19 +95,56 @@ impl Drop for PoolPermit {
     }
 }
 
+/// The places of requests that wait for another client, which can take a minute. Such a request counts neither against
+/// the limit of requests nor in its tenant's queue, so waiters cannot keep out the release for which they wait.
+#[derive(Clone)]
+pub(crate) struct WaitPlaces {
+    locks: Arc<Pool>,
+    /// Renewals that wait for the recall of a kept turn.
+    recalls: Arc<Pool>,
+}
+
+impl WaitPlaces {
+    /// Creates `most` places of each kind.
+    pub(crate) fn new(most: usize) -> Self {
+        Self {
+            locks: Pool::new(most),
+            recalls: Pool::new(most),
+        }
+    }
+
+    fn taken(&self) -> usize {
+        self.locks.taken.lock().all + self.recalls.taken.lock().all
+    }
+
+    /// The number of the tenant's requests that have a place.
+    pub(crate) fn taken_by(&self, tenant: TenantId) -> usize {
+        let own = |pool: &Pool| pool.taken.lock().tenants.get(&tenant).copied();
+        own(&self.locks).unwrap_or(0) + own(&self.recalls).unwrap_or(0)
+    }
+}
+
+/// The place of a request. Dropping it returns the place.
+pub struct RequestPermit<'a>(&'a AtomicUsize);
+
+impl Drop for RequestPermit<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 /// Admits requests, body bytes and watches.
 pub struct Admission {
-    requests: Arc<Semaphore>,
+    /// Open requests, including those with one of `waits`.
+    requests: AtomicUsize,
+    max_requests: usize,
     conversions: Arc<Semaphore>,
     /// Each tenant's places in the queue of `conversions`. Its other conversions wait here, behind only its own.
     conversion_places: Mutex<HashMap<TenantId, Weak<Semaphore>>>,
     /// Memory for bodies, in units of [`PIECE`].
     pieces: Arc<Pool>,
     watches: Arc<Pool>,
-    /// Requests that wait for a lock: a quarter of all requests. That is half of what one tenant may have waiting.
-    lock_waits: Arc<Pool>,
-    /// Renewals that wait for the recall of a kept turn: an eighth of all requests.
-    recall_waits: Arc<Pool>,
+    pub(crate) waits: WaitPlaces,
 }
 
 /// The turn of a large conversion. Dropping it starts the next one.
@@ -132,15 +170,14 @@ impl Admission {
     /// Creates it with the configured limits.
     #[must_use]
     pub fn new(limits: &LimitsConfig) -> Self {
-        let requests = limits.requests.min(Semaphore::MAX_PERMITS);
         Self {
-            requests: Arc::new(Semaphore::new(requests)),
+            requests: AtomicUsize::new(0),
+            max_requests: limits.requests,
             conversions: Arc::new(Semaphore::new(MAX_CONVERSIONS)),
             conversion_places: Mutex::default(),
             pieces: Pool::new(limits.body_bytes / PIECE),
             watches: Pool::new(limits.watches),
-            lock_waits: Pool::new(requests / 4),
-            recall_waits: Pool::new(requests / 8),
+            waits: WaitPlaces::new(limits.requests),
         }
     }
 
@@ -148,9 +185,16 @@ impl Admission {
     ///
     /// # Errors
     /// [`Code::Overloaded`].
-    pub fn acquire_request(&self) -> Result<OwnedSemaphorePermit, ApiError> {
-        let place = Arc::clone(&self.requests).try_acquire_owned();
-        place.map_err(|_full| overloaded())
+    pub fn acquire_request(&self) -> Result<RequestPermit<'_>, ApiError> {
+        let others = self.requests.fetch_add(1, Ordering::Relaxed);
+        let place = RequestPermit(&self.requests);
+        // Below the limit, the pools need not be locked.
+        if others >= self.max_requests
+            && others.saturating_sub(self.waits.taken()) >= self.max_requests
+        {
+            return Err(overloaded());
+        }
+        Ok(place)
     }
 
     /// Waits at most `wait` for the turn of a conversion that may be large. Tenants take turns: each has at most
@@ -197,12 +241,12 @@ impl Admission {
 
     /// Reserves a place for a request that waits for a lock, if there is one.
     pub(crate) fn acquire_lock_wait(&self, tenant: TenantId) -> Option<PoolPermit> {
-        self.lock_waits.take(tenant, 1).ok()
+        self.waits.locks.take(tenant, 1).ok()
     }
 
     /// Reserves a place for a renewal that waits for the recall of a kept turn, if there is one.
     pub(crate) fn acquire_recall_wait(&self, tenant: TenantId) -> Option<PoolPermit> {
-        self.recall_waits.take(tenant, 1).ok()
+        self.waits.recalls.take(tenant, 1).ok()
     }
 
     /// The admission of one tenant.
@@ -435,7 +479,7 @@ mod tests {
         assert_eq!(watches.len(), 8);
         assert!(admission.acquire_watch(TenantId(2)).is_ok());
         let waits: Vec<_> = std::iter::from_fn(|| admission.acquire_lock_wait(LOUD)).collect();
-        assert_eq!(waits.len(), limits.requests / 4);
+        assert_eq!(waits.len(), limits.requests);
         assert!(admission.acquire_lock_wait(TenantId(2)).is_some());
     }
 }

@@ -23,7 +23,8 @@ pub struct LimitsConfig {
     /// Load balancers whose `X-Forwarded-For` names the client, as in `["10.0.0.0/8"]`. Access logs, the address ranges of
     /// keys and the limits of sign-in codes use that address. Default: each client has its balancer's address.
     pub trusted_proxies: Vec<AddressRange>,
-    /// Requests that are handled at a time, including those that wait for a lock. Above that, the answer is 503.
+    /// Requests that are handled at a time. Above that, the answer is 503. As many more can wait for a lock, and as many
+    /// for the recall of a kept turn.
     pub requests: usize,
     /// Bytes of request and response bodies that all tenants together can have in memory at a time. Above that, the
     /// answer is 503. Another quarter of it is reserved for tenants that use little.

@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use crate::error::{ApiError, Code};
+use crate::limits::WaitPlaces;
 
 /// The least number of requests that run at a time while several tenants use the node. With more worker threads, their
 /// number applies. Measured on two threads: 3 instead of 2 serve a busy tenant an eighth faster, but a quiet one waits
@@ -44,6 +45,7 @@ struct Queues {
     last_sweep: Instant,
     /// Most requests of one tenant that may wait, for a permit or for another region.
     most_waiting: usize,
+    wait_places: WaitPlaces,
 }
 
 /// The requests of one tenant.
@@ -144,7 +146,10 @@ impl Queues {
         if shared && queue.remote_waits + queue.waiting.len() >= self.most_waiting {
             // Requests that no longer wait do not count.
             queue.waiting.retain(|permit| !permit.is_closed());
-            if queue.remote_waits + queue.waiting.len() >= self.most_waiting {
+            // Nor do those that have released their permit for a place of their own.
+            let placed = self.wait_places.taken_by(tenant);
+            let remote_waits = queue.remote_waits.saturating_sub(placed);
+            if remote_waits + queue.waiting.len() >= self.most_waiting {
                 return Err(ApiError::retry(Code::TenantBusy, Duration::from_secs(1)));
             }
         }
@@ -242,20 +247,17 @@ impl Queues {
 }
 
 impl FairQueue {
-    /// `most_waiting` is the most requests of one tenant that may wait.
-    pub(crate) fn new(most_waiting: usize) -> Self {
+    /// `most_waiting` is the most requests of one tenant that may wait without one of `wait_places`.
+    pub(crate) fn new(most_waiting: usize, wait_places: WaitPlaces) -> Self {
         let threads = Handle::try_current().map_or(MIN_RUNNING, |it| it.metrics().num_workers());
-        Self::with_max_running(threads.max(MIN_RUNNING), most_waiting)
-    }
-
-    fn with_max_running(max_running: usize, most_waiting: usize) -> Self {
         Self(Arc::new(Mutex::new(Queues {
             tenants: HashMap::new(),
             waiting_tenants: VecDeque::new(),
             running: 0,
-            max_running,
+            max_running: threads.max(MIN_RUNNING),
             last_sweep: Instant::now(),
             most_waiting,
+            wait_places,
         })))
     }
 
@@ -337,7 +339,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_single_tenant_never_waits_and_a_second_one_has_its_share_at_once() {
-        let shares = FairQueue::with_max_running(MIN_RUNNING, 1000);
+        let shares = FairQueue::new(1000, WaitPlaces::new(0));
         let all: Vec<_> = (0..100).map(|_| at_once(&shares, LOUD)).collect();
         let mine: Vec<_> = (0..MIN_RUNNING / 2)
             .map(|_| at_once(&shares, QUIET))
@@ -355,7 +357,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_share_is_its_tenants_own_however_much_another_has() {
-        let shares = FairQueue::with_max_running(MIN_RUNNING, 1000);
+        let shares = FairQueue::new(1000, WaitPlaces::new(0));
         let all: Vec<_> = (0..100).map(|_| at_once(&shares, LOUD)).collect();
         let mut mine: Vec<_> = (0..MIN_RUNNING / 2)
             .map(|_| at_once(&shares, QUIET))
@@ -377,7 +379,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_abandoned_place_in_the_queue_goes_to_the_next_request() {
-        let shares = FairQueue::with_max_running(MIN_RUNNING, 1000);
+        let shares = FairQueue::new(1000, WaitPlaces::new(0));
         at_once(&shares, QUIET);
         let running: Vec<_> = (0..MIN_RUNNING).map(|_| at_once(&shares, LOUD)).collect();
         let mut loud: Vec<_> = (0..3)
@@ -398,7 +400,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_request_releases_its_permit_while_it_waits_for_another_region() {
-        let shares = FairQueue::with_max_running(MIN_RUNNING, 1000);
+        let shares = FairQueue::new(1000, WaitPlaces::new(0));
         let _quiet = at_once(&shares, QUIET);
         let mine: Vec<_> = (1..MIN_RUNNING).map(|_| at_once(&shares, LOUD)).collect();
         assert!(enter(&shares, LOUD).is_none());
@@ -419,7 +421,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn requests_that_wait_for_another_region_count_as_waiting() {
-        let shares = FairQueue::with_max_running(MIN_RUNNING, 2);
+        let shares = FairQueue::new(2, WaitPlaces::new(0));
         let _quiet = at_once(&shares, QUIET);
         let remote: Vec<_> = (0..2)
             .map(|_| {
@@ -440,7 +442,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_queue_and_the_wait_are_limited() {
-        let shares = FairQueue::with_max_running(MIN_RUNNING, 1);
+        let shares = FairQueue::new(1, WaitPlaces::new(0));
         at_once(&shares, QUIET);
         let _running: Vec<_> = (0..MIN_RUNNING).map(|_| at_once(&shares, LOUD)).collect();
         let mut waiting = Box::pin(shares.acquire(LOUD, PATIENCE));

@@ -40,6 +40,7 @@ use self::rate_limit::RateLimiter;
 use crate::auth::Identity;
 use crate::config::LimitsConfig;
 use crate::error::{ApiError, Code};
+use crate::limits::WaitPlaces;
 
 const LIMIT: HeaderName = HeaderName::from_static("ratelimit-limit");
 const REMAINING: HeaderName = HeaderName::from_static("ratelimit-remaining");
@@ -129,7 +130,11 @@ pub(crate) struct CallLimits {
 }
 
 impl CallLimits {
-    pub(crate) fn new(limits: &LimitsConfig, ledger: LedgerClient) -> Self {
+    pub(crate) fn new(
+        limits: &LimitsConfig,
+        ledger: LedgerClient,
+        wait_places: WaitPlaces,
+    ) -> Self {
         Self {
             key_rates: RateLimiter::default(),
             tenant_rates: RateLimiter::default(),
@@ -140,7 +145,7 @@ impl CallLimits {
             daily_limits: Arc::default(),
             ledger,
             // One tenant may have half of the request places waiting. The rest is for others.
-            fair_queue: FairQueue::new(limits.requests / 2),
+            fair_queue: FairQueue::new(limits.requests / 2, wait_places),
             queue_timeout: limits.request_timeout,
         }
     }

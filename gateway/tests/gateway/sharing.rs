@@ -149,22 +149,23 @@ async fn nothing_of_sharing_reaches_the_store_before_its_format() {
 #[tokio::test]
 async fn waiters_leave_room_for_other_requests_and_are_answered_at_shutdown() {
     const WAIT: &str = r#"{"waitSeconds": 55}"#;
-    let setup = Setup::with_limits(|limits| limits.requests = 16).await;
+    let setup = Setup::with_limits(|limits| limits.requests = 4).await;
     // With a second tenant, each has one run permit.
     let neighbor = create_tenant(&setup, "neighbor", "payg").await;
     create(&setup, &neighbor, json!({})).await;
     let path = new_session(&setup).await;
     let mut waiters = JoinSet::new();
-    for _ in 0..4 {
+    // They are as many as the limit of requests, and twice the tenant's queue.
+    for writes in 3..=6 {
         let (address, path) = (setup.http(), format!("{path}/lock"));
         waiters.spawn(async move { post(address, &path, WAIT).await });
+        let waits = async {
+            while setup.fake.writes().len() < writes {
+                yield_now().await;
+            }
+        };
+        in_time(waits).await;
     }
-    let all_wait = async {
-        while setup.fake.writes().len() < 6 {
-            yield_now().await;
-        }
-    };
-    in_time(all_wait).await;
     let not_after = setup.now().plus(Duration::from_mins(1));
     assert_eq!(setup.fake.writes()[5].not_after, not_after);
 

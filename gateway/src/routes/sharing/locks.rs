@@ -1,7 +1,7 @@
 //! Takes, renews, releases and breaks the lock of a session or of a free name.
 //!
-//! A request that waits for a lock holds no run permit. Such requests get only a part of the node's request places, so
-//! that they cannot keep out the release for which they wait.
+//! A request that waits for a lock holds no run permit. Such requests have places of their own, so that they cannot keep
+//! out the release for which they wait.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
