@@ -2,22 +2,24 @@
 //
 // It compares only letters and digits, in lower case and after decoding escapes. So separators, line breaks and the
 // variants of Base64 hide nothing. It does not find a value that a page has encrypted, reversed or cut very small.
+//
+// The text around a block is redacted without a comparison. Otherwise the extent of a redaction would confirm guesses
+// letter by letter.
+
+import { type Block, blocksOf } from './blocks.js';
+import { skeletonOf } from './skeleton.js';
 
 const REDACTED = '[redacted]';
-/** The shortest part of a credential that is found. Shorter ones would occur by chance. */
-const WINDOW = 12;
-/** A whole credential is found from this length on. */
+/** A whole credential is found from this length on. A shorter one would occur by chance. */
 const MIN_LENGTH = 8;
-/** The distance between the windows of an encoded value, which saves memory. */
-const ENCODED_STEP = 4;
-/** Of each of two generations, which then takes about 15 MiB. */
-const MAX_WINDOWS = 250_000;
+/** A block is looked up by this many letters, or by `MIN_LENGTH` if it has fewer. */
+const PREFIX_LENGTH = 16;
+/** Limits the lookups at one position of a text. */
+const MAX_BLOCK_LENGTH = 64;
+/** Of each of two generations, which then takes about 10 MiB. */
+const MAX_BLOCKS = 50_000;
 const MAX_VALUE_CHARACTERS = 16_384;
 
-const ESCAPE = /%(?:25){0,3}([\da-f]{2})|\\u00([\da-f]{2})|\\x([\da-f]{2})|&#x([\da-f]{1,4});|&#(\d{1,5});/;
-/** What can stand between the pieces of a value, in HTML, in JSON and in an accessibility snapshot. */
-const MARKUP = /<\/?[a-z]{1,6}>|&[a-z]{2,6};|\\[nrt]|\[(?:ref|cursor)=\w+]|- (?:generic|text|code|cell|paragraph)\b/;
-const PIECES = new RegExp(`([a-z\\d]+)|${ESCAPE.source}|${MARKUP.source}`, 'gi');
 const JWT = /(?<![\w-])eyJ[\w-]{8,}\.eyJ[\w-]+\.[\w-]*/g;
 const TOKEN_NAME = /(?:(?:access|refresh|id|auth|session|bearer)[_-]?)?token|access|refresh|jwt|session[_-]?id/;
 const QUOTE = /(?:\\?["']|&quot;)?/;
@@ -26,95 +28,99 @@ const NAMED_TOKEN = new RegExp(
   'gi',
 );
 
-/** The letters and digits of a text, and where each begins and ends in it. */
-interface Skeleton {
-  letters: string;
-  starts: Uint32Array;
-  ends: Uint32Array;
-}
+/** Marks the characters `from` up to `to` for redaction. */
+type Mark = (from: number, to: number) => void;
 
-function skeletonOf(text: string): Skeleton {
-  const [starts, ends] = [new Uint32Array(text.length), new Uint32Array(text.length)];
-  let letters = '';
-  for (const match of text.matchAll(PIECES)) {
-    const [whole, plain, percent, unicode, byte, entity, decimal] = match;
-    const hex = percent ?? unicode ?? byte ?? entity;
-    const piece = plain ?? String.fromCharCode(hex ? parseInt(hex, 16) : Number(decimal)).replace(/[^a-z\d]/i, '');
-    for (let offset = 0; offset < piece.length; offset++) {
-      starts[letters.length + offset] = match.index + offset;
-      ends[letters.length + offset] = match.index + (plain ? offset + 1 : whole.length);
-    }
-    letters += piece;
+/** One generation of blocks. */
+class BlockIndex {
+  readonly #blocks = new Map<string, Block>();
+  readonly #lengths = new Set<number>();
+  /** With these, most positions of a text need one lookup instead of one for each length. */
+  readonly #prefixes = new Set<string>();
+  readonly #prefixLengths = new Set<number>();
+
+  get size(): number {
+    return this.#blocks.size;
   }
-  return { letters: letters.toLowerCase(), starts, ends };
+
+  add(block: Block): void {
+    const letters = block.letters.slice(0, MAX_BLOCK_LENGTH);
+    const known = this.#blocks.get(letters);
+    const before = Math.max(block.before, known?.before ?? 0);
+    const after = Math.max(block.after + block.letters.length - letters.length, known?.after ?? 0);
+    this.#blocks.set(letters, { letters, before, after });
+    this.#lengths.add(letters.length);
+    const prefixLength = letters.length < PREFIX_LENGTH ? MIN_LENGTH : PREFIX_LENGTH;
+    this.#prefixes.add(letters.slice(0, prefixLength));
+    this.#prefixLengths.add(prefixLength);
+  }
+
+  /** Marks each block in `letters` with its surroundings, which can extend beyond either end. */
+  search(letters: string, mark: Mark): void {
+    for (const prefixLength of this.#prefixLengths) {
+      for (let at = 0; at + prefixLength <= letters.length; at++) {
+        if (!this.#prefixes.has(letters.slice(at, at + prefixLength))) continue;
+        for (const length of this.#lengths) {
+          const block = this.#blocks.get(letters.slice(at, at + length));
+          if (block) mark(at - block.before, at + block.letters.length + block.after);
+        }
+      }
+    }
+  }
 }
 
-/** A value in hexadecimal, and in Base64 at each of the three positions that it can have in a longer text. */
-function encodingsOf(value: string): string[] {
-  const bytes = Buffer.from(value);
-  const aligned = [0, 1, 2].map((skip) => bytes.subarray(skip, bytes.length - ((bytes.length - skip) % 3)));
-  return [bytes.toString('hex'), ...aligned.map((part) => part.toString('base64'))];
-}
-
-/** No window spans two sections. Otherwise a known one, such as a user's name, would be a start for guessing. */
-function sectionsOf(value: string): string[] {
-  const sections = value.split(/[.:|]/).filter((section) => section.length >= WINDOW);
-  return sections.length > 0 ? sections : [value];
+/** `markedTo` has the end of the longest range that begins at each position, or 0. Ranges that overlap are joined. */
+function withoutMarked(text: string, markedTo: Uint32Array): string {
+  let [result, copiedTo] = ['', 0];
+  markedTo.forEach((to, from) => {
+    if (to <= copiedTo) return;
+    if (from >= copiedTo) result += text.slice(copiedTo, from) + REDACTED;
+    copiedTo = to;
+  });
+  return result + text.slice(copiedTo);
 }
 
 /** The present and earlier credentials of one login. */
 export class Redactor {
   #values = new Set<string>();
-  #windows = new Set<string>();
-  #olderWindows = new Set<string>();
-  /** The lengths of the windows. */
-  readonly #lengths = new Set([WINDOW]);
+  #index = new BlockIndex();
+  #olderIndex = new BlockIndex();
 
   /** Takes all present credentials. When the memory is full, the oldest of the others are forgotten. */
   learn(present: Iterable<string>): void {
-    if (this.#windows.size > MAX_WINDOWS) {
-      this.#olderWindows = this.#windows;
-      this.#windows = new Set();
+    if (this.#index.size > MAX_BLOCKS) {
+      this.#olderIndex = this.#index;
+      this.#index = new BlockIndex();
       this.#values = new Set();
     }
     for (const value of present) {
       if (this.#values.has(value)) continue;
       this.#values.add(value);
-      for (const section of sectionsOf(value.slice(0, MAX_VALUE_CHARACTERS))) {
-        this.#index(section, 1);
-        for (const encoding of encodingsOf(section)) this.#index(encoding, ENCODED_STEP);
-      }
+      for (const block of blocksOf(value.slice(0, MAX_VALUE_CHARACTERS), MIN_LENGTH)) this.#index.add(block);
     }
   }
 
   /** Replaces the known credentials, and whatever has the name or format of a token. */
-  redact(given: string): string {
-    const text = given.replace(JWT, REDACTED);
-    const { letters, starts, ends } = skeletonOf(text);
-    let [result, copiedTo, foundTo] = ['', 0, -1];
-    for (let at = 0; at < letters.length; at++) {
-      for (const length of this.#lengths) {
-        const window = letters.slice(at, at + length);
-        if (window.length < length || !(this.#windows.has(window) || this.#olderWindows.has(window))) continue;
-        if (at > foundTo) result += text.slice(copiedTo, starts[at]) + REDACTED;
-        foundTo = Math.max(foundTo, at + length);
-        copiedTo = ends[foundTo - 1] ?? text.length;
-      }
+  redact(text: string): string {
+    // All rules read the original text, so that one rule cannot remove what another needs for a match.
+    const markedTo = new Uint32Array(text.length);
+    const mark: Mark = (from, to) => {
+      markedTo[from] = Math.max(to, markedTo[from] ?? 0);
+    };
+    for (const { 0: jwt, index } of text.matchAll(JWT)) mark(index, index + jwt.length);
+    for (const { 0: whole, 2: value = '', index } of text.matchAll(NAMED_TOKEN)) {
+      if (/\d/.test(value)) mark(index + whole.length - value.length, index + whole.length);
     }
-    const redactNamed = (whole: string, name: string, value: string) => (/\d/.test(value) ? name + REDACTED : whole);
-    return (result + text.slice(copiedTo)).replace(NAMED_TOKEN, redactNamed);
+    const { letters, starts, ends } = skeletonOf(text);
+    const markLetters: Mark = (from, to) => {
+      mark(starts[Math.max(from, 0)] ?? 0, ends[Math.min(to, letters.length) - 1] ?? text.length);
+    };
+    for (const index of [this.#index, this.#olderIndex]) index.search(letters, markLetters);
+    return withoutMarked(text, markedTo);
   }
 
   /** Whether `redact` would change a text. */
   finds(text: string): boolean {
     return this.redact(text) !== text;
-  }
-
-  #index(form: string, step: number): void {
-    const { letters } = skeletonOf(form);
-    if (letters.length < MIN_LENGTH) return;
-    for (let at = 0; at + WINDOW < letters.length; at += step) this.#windows.add(letters.slice(at, at + WINDOW));
-    this.#windows.add(letters.slice(-WINDOW));
-    this.#lengths.add(Math.min(WINDOW, letters.length));
   }
 }
