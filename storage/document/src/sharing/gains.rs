@@ -17,8 +17,8 @@ use crate::site::{self, SiteDigest};
 pub(super) struct Gains(BTreeSet<String>);
 
 impl Gains {
-    /// Compares the documents. Returns `None` if no loss can improve a site's health: each site that may improve has a
-    /// new credential.
+    /// Compares the documents. Returns `None` if no loss can improve a site's health: each site that may improve has
+    /// gained.
     pub(super) fn of(
         table: &SiteTable,
         stored: &Sections,
@@ -40,25 +40,28 @@ impl Gains {
                 entry.login.credentials.is_some() && (may_end_alarm || has_better_end)
             })
         };
-        let improving = digests.iter().filter(may_improve);
-        let improving: BTreeSet<_> = improving.map(|digest| digest.site.clone()).collect();
+        let improving: Vec<_> = digests.iter().filter(may_improve).collect();
         if improving.is_empty() {
             return Ok(None);
         }
-        let mut sites = site::sites_with_new_credentials(stored, offered, &improving)?;
-        if improving.is_subset(&sites) {
-            return Ok(None);
-        }
+        let mut sites = BTreeSet::new();
         for old in site::digests(stored)? {
             let Ok(index) = digests.binary_search_by(|new| new.site.cmp(&old.site)) else {
                 continue;
             };
-            let is_prolonged =
-                |new: &SiteDigest| new.credentials == old.credentials && new.ends != old.ends;
-            if digests.get(index).is_some_and(is_prolonged) {
+            let has_gained = |new: &SiteDigest| {
+                let is_prolonged = new.credentials == old.credentials && new.ends != old.ends;
+                is_prolonged || new.credential_bits & !old.credential_bits != 0
+            };
+            if digests.get(index).is_some_and(has_gained) {
                 sites.insert(old.site);
             }
         }
+        // The digests prove most gains, without a walk over both documents.
+        if improving.iter().all(|digest| sites.contains(&digest.site)) {
+            return Ok(None);
+        }
+        sites.extend(site::sites_with_new_credentials(stored, offered)?);
         Ok(Some(Self(sites)))
     }
 

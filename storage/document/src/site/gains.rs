@@ -11,36 +11,40 @@ use crate::error::DocumentError;
 use crate::sections::Sections;
 use crate::tokenizer::Reader;
 
-/// The sites at which `new` has a credential with a value that `old` lacks. Stops once it has found all of `wanted`.
+/// The sites at which `new` has a credential that `old` lacks.
 pub(crate) fn sites_with_new_credentials(
     old: &Sections,
     new: &Sections,
-    wanted: &BTreeSet<String>,
 ) -> Result<BTreeSet<String>, DocumentError> {
-    let old_addressed = with_cookie_addresses(old);
-    let old = old_addressed.as_ref().map_or(old, |it| &it.sections);
-    let new_addressed = with_cookie_addresses(new);
-    let new = new_addressed.as_ref().map_or(new, |it| &it.sections);
+    let mut known = BTreeSet::new();
+    for_each_credential(old, |entry| {
+        known.insert((entry.id(), entry.content));
+    })?;
     let mut sites = BTreeSet::new();
-    for walk in WALKS {
-        if wanted.is_subset(&sites) {
-            break;
+    for_each_credential(new, |entry| {
+        if !known.contains(&(entry.id(), entry.content)) {
+            sites.insert(entry.location.site.clone());
         }
-        let mut known = BTreeSet::new();
-        walk(old, &mut |entry| {
-            known.insert((entry.id(), entry.content));
-        })?;
-        walk(new, &mut |entry| {
-            let site = &entry.location.site;
-            if !sites.contains(site)
-                && !known.contains(&(entry.id(), entry.content))
-                && may_hold_credential(entry).unwrap_or(true)
-            {
-                sites.insert(site.clone());
+    })?;
+    Ok(sites)
+}
+
+fn for_each_credential(
+    sections: &Sections,
+    mut visit: impl FnMut(&Entry<'_>),
+) -> Result<(), DocumentError> {
+    let addressed = with_cookie_addresses(sections);
+    let sections = addressed
+        .as_ref()
+        .map_or(sections, |document| &document.sections);
+    for walk in WALKS {
+        walk(sections, &mut |entry| {
+            if may_hold_credential(entry).unwrap_or(true) {
+                visit(entry);
             }
         })?;
     }
-    Ok(sites)
+    Ok(())
 }
 
 /// A database is compared as a whole, so any change of one counts.

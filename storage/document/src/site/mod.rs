@@ -70,6 +70,8 @@ pub struct SiteDigest {
     pub content: u64,
     /// A hash of its `HttpOnly` cookies, JWTs and values that are named like a token. `None` if it has none.
     pub credentials: Option<u64>,
+    /// A Bloom filter of those credentials. A bit that another digest lacks proves a credential that it lacks.
+    pub credential_bits: u64,
     /// A hash of those credentials that have "refresh" in their name. `None` if it has none.
     pub refresh_tokens: Option<u64>,
     /// The latest end of the credentials. `None` if there are none, or one of them has no known end.

@@ -52,6 +52,8 @@ pub(super) struct Tally {
     has_content: bool,
     content: u64,
     credentials: u64,
+    /// See [`SiteDigest::credential_bits`].
+    credential_bits: u64,
     /// The part of `credentials` that is named like a refresh token.
     refresh_tokens: u64,
     /// The latest end of the credentials; `None` without credentials.
@@ -71,6 +73,7 @@ impl Tally {
 
     pub(super) fn add_credential(&mut self, hash: u64, end: End) {
         self.credentials = self.credentials.wrapping_add(hash);
+        self.credential_bits |= 1 << (hash % 64);
         self.end = self.end.max(Some(end));
     }
 
@@ -86,9 +89,9 @@ impl Tally {
         self.refresh_tokens = self.refresh_tokens.wrapping_add(other.refresh_tokens);
         self.has_content |= other.has_content;
         self.content = self.content.wrapping_add(other.content);
-        if let Some(end) = other.end {
-            self.add_credential(other.credentials, end);
-        }
+        self.credentials = self.credentials.wrapping_add(other.credentials);
+        self.credential_bits |= other.credential_bits;
+        self.end = self.end.max(other.end);
     }
 
     /// These entries in the container with this hash. An odd factor keeps different sums different.
@@ -142,6 +145,7 @@ impl Tallies {
             site,
             content: tally.content,
             credentials: tally.end.map(|_end| tally.credentials),
+            credential_bits: tally.credential_bits,
             refresh_tokens: (tally.refresh_tokens != 0).then_some(tally.refresh_tokens),
             ends: match tally.end {
                 Some(End::At(time)) => Some(time),
