@@ -23,6 +23,7 @@ class NativeLibrary:
 
 NATIVE_LIBRARIES = {
     "aws-lc-sys": NativeLibrary("aws-lc", "ISC AND (Apache-2.0 OR ISC)", "aws-lc/include/openssl/base.h"),
+    "libdeflate-sys": NativeLibrary("libdeflate", "MIT", "libdeflate/libdeflate.h"),
     "librocksdb-sys": NativeLibrary("rocksdb", "Apache-2.0 OR GPL-2.0-only"),
     "lz4-sys": NativeLibrary("lz4", "BSD-2-Clause"),
     "tikv-jemalloc-sys": NativeLibrary("jemalloc", "BSD-2-Clause"),
@@ -103,7 +104,7 @@ def native_library(package: Json) -> Component | None:
     library = NATIVE_LIBRARIES[name]
     if library.header:
         header = Path(package["manifest_path"]).parent / library.header
-        found = re.search(r'VERSION_NUMBER_STRING "(.+)"', header.read_text())
+        found = re.search(r'VERSION(?:_NUMBER)?_STRING\s+"(.+)"', header.read_text())
     else:
         found = re.search(rf"\+(?:{library.name}[.-])?(.+)", package["version"])
     if not found:

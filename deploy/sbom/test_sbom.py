@@ -78,7 +78,7 @@ def test_the_server_has_the_rocksdb_whose_source_it_compiles(boms: dict[str, Jso
     header = Path(crate["manifest_path"]).parent / "rocksdb/include/rocksdb/version.h"
     version = ".".join(re.findall(r"#define ROCKSDB_(?:MAJOR|MINOR|PATCH) (\d+)", header.read_text()))
     assert ("rocksdb", version) in listed(boms["pspd"], "generic")
-    assert names(boms["pspd"], "generic") == {"aws-lc", "jemalloc", "lz4", "rocksdb", "rust-std", "zstd"}
+    assert names(boms["pspd"], "generic") == {"aws-lc", "jemalloc", "libdeflate", "lz4", "rocksdb", "rust-std", "zstd"}
 
 
 def test_an_unknown_native_library_is_an_error() -> None:

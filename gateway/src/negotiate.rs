@@ -11,21 +11,21 @@ use std::cell::RefCell;
 use std::io::{self, Write};
 
 use bytes::Bytes;
-use flate2::{Compress, Compression, FlushCompress, Status};
 use http::{HeaderMap, header};
+use libdeflater::{CompressionLvl, Compressor};
 use zstd::zstd_safe::{CCtx, CParameter, ResetDirective, get_error_name};
 
 /// Bodies below this size, in bytes, are not compressed: it would cost more than it saves.
 pub const MIN_BYTES: usize = 1024;
 /// Bodies above this size, in bytes, are compressed on a blocking thread.
 pub const INLINE_BYTES: usize = 32 * 1024;
-/// Fast levels, because the answer waits for the compression.
+/// A fast level, because the answer waits for the compression.
 const ZSTD_LEVEL: i32 = 1;
-/// Level 1 has fixed codes, which leave random tokens as long as they are.
-const GZIP_LEVEL: u32 = 2;
-const GZIP_WINDOW_BITS: u8 = 15;
-/// The least room for a step of the gzip encoder, in bytes.
-const OUTPUT_STEP: usize = 1024;
+/// On logins, libdeflate's level 1 packs as tightly as level 2 of zlib-rs, in 0.5 to 0.85 of the time.
+const GZIP_LEVEL: CompressionLvl = match CompressionLvl::new(1) {
+    Ok(level) => level,
+    Err(_) => panic!("libdeflate has level 1"),
+};
 
 /// A supported content coding.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -148,8 +148,7 @@ fn weight(parameters: &str) -> Option<u32> {
 
 thread_local! {
     // Building an encoder costs more than compressing a usual login.
-    static GZIP: RefCell<Compress> =
-        RefCell::new(Compress::new_gzip(Compression::new(GZIP_LEVEL), GZIP_WINDOW_BITS));
+    static GZIP: RefCell<Compressor> = RefCell::new(Compressor::new(GZIP_LEVEL));
     static ZSTD: RefCell<CCtx<'static>> = RefCell::new(CCtx::create());
 }
 
@@ -166,23 +165,15 @@ pub fn encode(parts: &[Bytes], coding: Coding) -> io::Result<Bytes> {
     Ok(encoded.into())
 }
 
-fn gzip(encoder: &mut Compress, parts: &[Bytes]) -> io::Result<Vec<u8>> {
-    encoder.reset();
-    let length = parts.iter().map(Bytes::len).sum::<usize>();
-    let mut out = Vec::with_capacity(length / 2);
-    for part in parts {
-        let mut rest = &part[..];
-        while !rest.is_empty() {
-            out.reserve(OUTPUT_STEP);
-            let before = encoder.total_in();
-            encoder.compress_vec(rest, &mut out, FlushCompress::None)?;
-            let taken = usize::try_from(encoder.total_in() - before).map_err(io::Error::other)?;
-            rest = &rest[taken..];
-        }
-    }
-    while encoder.compress_vec(&[], &mut out, FlushCompress::Finish)? != Status::StreamEnd {
-        out.reserve(OUTPUT_STEP);
-    }
+fn gzip(encoder: &mut Compressor, parts: &[Bytes]) -> io::Result<Vec<u8>> {
+    let plain = match parts {
+        [part] => Cow::from(&part[..]),
+        _ => parts.concat().into(),
+    };
+    let mut out = vec![0; encoder.gzip_compress_bound(plain.len())];
+    let length = encoder.gzip_compress(&plain, &mut out);
+    out.truncate(length.map_err(io::Error::other)?);
+    out.shrink_to_fit();
     Ok(out)
 }
 
