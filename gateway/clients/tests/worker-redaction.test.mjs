@@ -104,7 +104,9 @@ test('a confirmed guess is no start for the next one, in any encoding', () => {
     for (const [encoding, minLetters] of Object.entries(lettersPerGuess)) {
       const letters = lettersOf(encoded(value, encoding));
       // Each round takes the part that is recognized first. It must not overlap the part before.
-      for (let [from, to, lastTo] = [0, 1, 0]; to <= letters.length; to++) {
+      let from = 0;
+      let lastTo = 0;
+      for (let to = 1; to <= letters.length; to++) {
         if (!redactor.finds(letters.slice(from, to))) continue;
         while (redactor.finds(letters.slice(from + 1, to))) from++;
         assert.ok(from >= lastTo && to - from >= minLetters, `${name} in ${encoding}: letters ${from} to ${to}`);

@@ -79,7 +79,8 @@ function cutSections(text: string, minLength: number, depth: number): Range[] {
 function blocksAt(ranges: Range[], encoded: string): Block[] {
   const { letters, starts } = skeletonOf(encoded);
   const lettersBefore = new Uint32Array(encoded.length + 1);
-  for (let [at, count] = [0, 0]; at < encoded.length; at++) {
+  let count = 0;
+  for (let at = 0; at < encoded.length; at++) {
     if (count < letters.length && starts[count] === at) count++;
     lettersBefore[at + 1] = count;
   }

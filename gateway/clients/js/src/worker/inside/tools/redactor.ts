@@ -71,7 +71,8 @@ class BlockIndex {
 
 /** `markedTo` has the end of the longest range that begins at each position, or 0. Ranges that overlap are joined. */
 function withoutMarked(text: string, markedTo: Uint32Array): string {
-  let [result, copiedTo] = ['', 0];
+  let result = '';
+  let copiedTo = 0;
   markedTo.forEach((to, from) => {
     if (to <= copiedTo) return;
     if (from >= copiedTo) result += text.slice(copiedTo, from) + REDACTED;

@@ -13,7 +13,8 @@ export interface Skeleton {
 }
 
 export function skeletonOf(text: string): Skeleton {
-  const [starts, ends] = [new Uint32Array(text.length), new Uint32Array(text.length)];
+  const starts = new Uint32Array(text.length);
+  const ends = new Uint32Array(text.length);
   let letters = '';
   for (const match of text.matchAll(PIECES)) {
     const [whole, plain, percent, unicode, byte, entity, decimal] = match;
