@@ -13,12 +13,12 @@ use crate::error::DocumentError;
 use crate::sections::Sections;
 use crate::site::{self, SiteDigest};
 
-/// The sites at which a save has a new credential, or a new expiry for the same ones.
+/// The sites at which a save has a new credential, or a new expiry for the same ones. A site whose health cannot improve
+/// may be among them without either.
 pub(super) struct Gains(BTreeSet<String>);
 
 impl Gains {
-    /// Compares the documents. Returns `None` if no loss can improve a site's health: each site that may improve has
-    /// gained.
+    /// Compares the documents. Returns `None` if no loss can improve a site's health.
     pub(super) fn of(
         table: &SiteTable,
         stored: &Sections,
@@ -40,7 +40,7 @@ impl Gains {
                 entry.login.credentials.is_some() && (may_end_alarm || has_better_end)
             })
         };
-        let improving: Vec<_> = digests.iter().filter(may_improve).collect();
+        let (improving, others): (Vec<_>, Vec<_>) = digests.iter().partition(may_improve);
         if improving.is_empty() {
             return Ok(None);
         }
@@ -57,11 +57,18 @@ impl Gains {
                 sites.insert(old.site);
             }
         }
-        // The digests prove most gains, without a walk over both documents.
-        if improving.iter().all(|digest| sites.contains(&digest.site)) {
-            return Ok(None);
+        // The digests decide most sites, without a walk over both documents.
+        let is_decided = |digest: &SiteDigest| {
+            let is_alone = |entry: &Entry| entry.details().group.is_none();
+            let cannot_gain =
+                digest.credentials.is_none() && table.get(&digest.site).is_some_and(is_alone);
+            cannot_gain || sites.contains(&digest.site)
+        };
+        if improving.into_iter().all(is_decided) {
+            sites.extend(others.into_iter().map(|digest| digest.site.clone()));
+        } else {
+            sites.extend(site::sites_with_new_credentials(stored, offered)?);
         }
-        sites.extend(site::sites_with_new_credentials(stored, offered)?);
         Ok(Some(Self(sites)))
     }
 

@@ -148,6 +148,15 @@ fn the_loss_of_a_credential_ends_no_alarm() {
 }
 
 #[test]
+fn a_site_without_credentials_keeps_its_alarm_while_another_gets_a_new_login() {
+    let mut session = Session::with("a=1@60 b=1@60");
+    session.elapsed = 61;
+    session.put("a~dark b=2@900000");
+    assert_eq!(session.status(A).health, Health::NeedsLogin);
+    assert_eq!(session.status(B).health, Health::Ok);
+}
+
+#[test]
 fn a_new_token_in_storage_ends_an_alarm_although_a_cookie_has_gone() {
     let with_storage = |name: &str| {
         let origin = format!(
