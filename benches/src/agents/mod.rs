@@ -33,7 +33,7 @@ use crate::logins::{Logins, Mix};
 use crate::procs::Usage;
 
 /// The 99th percentile of calls, in milliseconds, up to which a cluster carries its agents.
-pub const MAX_P99_MILLIS: f64 = 50.0;
+const MAX_P99_MILLIS: f64 = 50.0;
 const AGENTS_OF_A_LOGIN: usize = 4;
 /// The only site of each login.
 const SITE: &str = "example.com";
@@ -68,12 +68,23 @@ pub struct AgentResult {
 }
 
 impl AgentResult {
-    /// Whether no call has failed, and the 99th percentile is within [`MAX_P99_MILLIS`]. Watches that are late or silent
-    /// would save the cluster work, so most agents must also have followed each rotation.
+    /// Why the region has not carried its agents, if it has not. Watches that are late or silent would save it work, so
+    /// most agents must have followed each rotation.
     #[must_use]
-    pub fn is_carried(&self) -> bool {
-        let has_followed = self.follows > 2 * self.rotations;
-        has_followed && self.calls.failed == 0 && self.calls.millis(0.99) <= MAX_P99_MILLIS
+    pub fn shortfall(&self) -> Option<String> {
+        if self.calls.failed > 0 {
+            Some("calls have failed".to_owned())
+        } else if self.calls.millis(0.99) > MAX_P99_MILLIS {
+            Some(format!("the 99th percentile is above {MAX_P99_MILLIS} ms"))
+        } else if self.follows <= 2 * self.rotations {
+            Some(format!(
+                "watches have led to {} loads after {} rotations, and more than two each are needed. \
+                 Few agents or a short warm-up can cause that, too",
+                self.follows, self.rotations
+            ))
+        } else {
+            None
+        }
     }
 }
 

@@ -8,11 +8,12 @@
     reason = "the table is its result"
 )]
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use benches::agents::{self, AgentLoad, AgentResult, MAX_P99_MILLIS};
+use benches::agents::{self, AgentLoad, AgentResult};
 use benches::peers::psp::Psp;
 use benches::peers::{BenchPaths, Peer as _, Program, run_until_signal};
 use clap::Parser;
@@ -22,11 +23,15 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 #[derive(Debug, Parser)]
 #[command(name = "bench-agents", version)]
 struct Args {
-    /// The numbers of agents to try, in this order.
-    #[arg(long, value_delimiter = ',', default_values_t = [1000, 2000, 2500, 3000, 4000, 5000])]
-    agents: Vec<usize>,
+    /// The numbers of agents to try, in this order and with commas.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "1000,1500,2000,3000,4000,5000"
+    )]
+    agents: Vec<NonZeroUsize>,
     /// Measured time for each number, in seconds.
-    #[arg(long, default_value_t = 60)]
+    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
     /// Warm-up time before that, in seconds.
     #[arg(long, default_value_t = 20)]
@@ -37,7 +42,7 @@ struct Args {
     /// Path of the `pspd` program, and settings for its nodes: `PATH[,KEY=VALUE]...`.
     #[arg(long, default_value = "target/release/pspd")]
     pspd: Program,
-    /// Folder for the data.
+    /// Folder for the data. Its subfolder `psp` is removed.
     #[arg(long, default_value = ".run/agents")]
     folder: PathBuf,
     /// First port for the nodes.
@@ -52,7 +57,7 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Ok(None) => {
-            println!("\nThe region carries none of these numbers within {MAX_P99_MILLIS} ms.");
+            println!("\nThe region carries none of these numbers.");
             ExitCode::FAILURE
         }
         Err(problem) => {
@@ -71,11 +76,11 @@ async fn search(args: &Args) -> Result<Option<usize>, String> {
         .map_err(|error| format!("the limit of open files: {error}"))?;
     let paths = BenchPaths::for_product(&args.pspd, &args.folder, args.port)?;
     println!(
-        "| agents | calls/s | rotations/s | follows/s | p50 ms | p99 ms | failed | CPUs of all nodes | MiB of a node |"
+        "| agents | calls/s | rotations/s | loads after a watch/s | p50 ms | p99 ms | failed | CPUs of all nodes | MiB of a node |"
     );
     println!("|--:|--:|--:|--:|--:|--:|--:|--:|--:|");
     let mut carried = None;
-    for &agents in &args.agents {
+    for agents in args.agents.iter().map(|count| count.get()) {
         let load = AgentLoad {
             agents,
             page_interval: Duration::from_millis(args.page_interval),
@@ -88,7 +93,8 @@ async fn search(args: &Args) -> Result<Option<usize>, String> {
         psp.stop().await;
         let result = result?;
         print_row(&load, &result, nodes);
-        if !result.is_carried() {
+        if let Some(why) = result.shortfall() {
+            println!("\n{agents} agents are not carried: {why}.");
             break;
         }
         carried = Some(agents);
@@ -97,7 +103,7 @@ async fn search(args: &Args) -> Result<Option<usize>, String> {
 }
 
 fn print_row(load: &AgentLoad, result: &AgentResult, nodes: u64) {
-    let seconds = load.time.as_secs().max(1);
+    let seconds = load.time.as_secs();
     println!(
         "| {} | {} | {} | {} | {:.1} | {:.1} | {} | {:.2} | {} |",
         load.agents,

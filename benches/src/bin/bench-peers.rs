@@ -61,7 +61,7 @@ struct Args {
     /// Another `pspd` program to compare with, such as the last release. It is written like `--pspd`.
     #[arg(long)]
     baseline: Option<Program>,
-    /// Folder for the systems' data and the installed programs.
+    /// Folder for the systems' data and the installed programs. A subfolder with a system's name is removed.
     #[arg(long, default_value = ".run/peers")]
     folder: PathBuf,
     /// Folder with the script of the stand-in for the PSP reference server.
