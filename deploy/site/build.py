@@ -16,7 +16,7 @@ from pathlib import Path
 from markdown_it.token import Token
 from pygments import highlight
 from pygments.formatters import HtmlFormatter
-from pygments.lexers import get_lexer_by_name
+from pygments.lexers import get_lexer_by_alias
 from pygments.util import ClassNotFound
 
 import forwards
@@ -37,9 +37,9 @@ def code_block(token: Token) -> str:
     if language == "mermaid":
         return f'<div class="diagram"><pre class="mermaid"><code>{escape(token.content)}</code></pre></div>\n'
     try:
-        lexer = get_lexer_by_name(language)
+        lexer = get_lexer_by_alias(language)
     except ClassNotFound:
-        lexer = get_lexer_by_name("text")
+        lexer = get_lexer_by_alias("text")
     return highlight(token.content, lexer, HtmlFormatter(wrapcode=True))
 
 
