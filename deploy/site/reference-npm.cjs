@@ -5,7 +5,8 @@
 
 const { join } = require('node:path');
 const { Command } = require('../../gateway/clients/js/node_modules/commander');
-const ts = require('../../gateway/clients/js/node_modules/typescript');
+// The package builds with TypeScript 7, which lacks this API. The tests have version 6.
+const ts = require('../../gateway/clients/tests/node_modules/typescript');
 
 const SOURCE = join(module.path, '../../gateway/clients/js/src');
 const LINE_LENGTH = 80;

@@ -94,5 +94,6 @@ export async function fetchThrough(proxy: URL): Promise<(url: URL, init: Request
         .catch((failure: unknown) => { done(failure as Error, null); });
     },
   });
-  return (url, init) => undici.fetch(url, { ...(init as object), dispatcher });
+  // The Response of undici 6 lacks only newer methods, which the package does not call.
+  return (url, init) => undici.fetch(url, { ...(init as object), dispatcher }) as Promise<Response>;
 }

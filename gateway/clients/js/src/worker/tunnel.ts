@@ -3,7 +3,7 @@
 
 import { randomBytes } from 'node:crypto';
 import type { Server } from 'node:http';
-import { type Http2Stream, createServer } from 'node:http2';
+import { type Http2Stream, type ServerHttp2Stream, createServer } from 'node:http2';
 import { Duplex } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { WebSocket } from 'ws';
@@ -136,7 +136,7 @@ export class Tunnel {
     const settings = { initialWindowSize: WINDOW_BYTES.stream, maxConcurrentStreams: MAX_STREAMS };
     const http2 = createServer({ settings, maxSessionMemory: MAX_SESSION_MEGABYTES });
     http2.on('session', (session) => session.setLocalWindowSize(WINDOW_BYTES.connection));
-    http2.on('stream', (stream) => {
+    http2.on('stream', (stream: ServerHttp2Stream) => {
       silence.refresh();
       if (stream.on('error', ignore).closed) return;
       stream.respond({ ':status': 200 });
