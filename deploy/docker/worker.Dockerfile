@@ -1,7 +1,7 @@
 # The worker for hosted browsers:  docker build -f deploy/docker/worker.Dockerfile -t psp-edge-worker .
 # docs/operate/workers.md says what its container needs. Rebuild it for each security update of Chromium.
 
-ARG NODE_IMAGE=node:24-bookworm-slim
+ARG NODE_IMAGE=node:26-bookworm-slim
 
 FROM ${NODE_IMAGE} AS build
 WORKDIR /opt/psp-edge

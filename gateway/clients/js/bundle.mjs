@@ -44,6 +44,7 @@ async function bundle(name, entry, options) {
     entryPoints: [entry],
     bundle: true,
     platform: 'node',
+    // Playwright for Python brings its own Node.js, and release 0.11.0 ran on version 20.
     target: 'node20',
     // Names stay, for stack traces.
     minifyWhitespace: true,

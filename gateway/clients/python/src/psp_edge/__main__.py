@@ -16,6 +16,7 @@ from . import _node
 from ._errors import PSPError
 
 _EXIT_SETUP = 3
+# Lower than the documented version: release 0.11.0 ran on this one, and an upgrade must not break that.
 _MIN_NODE_VERSION = 20
 _CA_VARIABLES = ("NODE_EXTRA_CA_CERTS", "SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")
 
