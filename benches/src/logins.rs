@@ -4,7 +4,7 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
-use rand::Rng;
+use rand::{Rng, RngExt as _};
 
 use crate::data;
 

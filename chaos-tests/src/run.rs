@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kit::{Cluster, LIMIT, until_within};
 use model::id::SessionId;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 

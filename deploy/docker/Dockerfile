@@ -4,7 +4,7 @@
 # Runs with a configuration at /etc/pspd/pspd.toml, secrets that the user 10001 can read, and a volume at /var/lib/pspd.
 
 # Both are Debian 12. The first has the Rust of rust-toolchain.toml. `bases` makes both without a registry.
-ARG BUILD_IMAGE=rust:1.95.0-slim-bookworm
+ARG BUILD_IMAGE=rust:1.100.1-slim-bookworm
 ARG RUNTIME_IMAGE=debian:12.12-slim
 
 FROM ${BUILD_IMAGE} AS source

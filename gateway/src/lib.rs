@@ -298,7 +298,6 @@ impl Gateway {
     }
 
     /// Lets the gateway reach the workers of other nodes, once. Returns the function that serves their gateways' streams.
-    #[must_use]
     pub fn link_nodes(&self, links: Box<dyn NodeLinks>) -> Box<dyn Fn(NodeStream) + Send + Sync> {
         self.app.workers.relay.links.get_or_init(|| links);
         let tunnels = Arc::clone(&self.app.workers.tunnels);

@@ -44,7 +44,6 @@ mod usage_sink;
 mod webhooks;
 
 /// Runs the command that the process's arguments name, and returns the exit code.
-#[must_use]
 pub fn main() -> ExitCode {
     let ended = cli::run(|command| match command {
         NodeCommand::Serve(args) => start::run(args),

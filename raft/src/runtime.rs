@@ -13,7 +13,7 @@ use crate::watch::{Receiver, Ref, Sender};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RaftRng;
 
-impl rand_core::TryRng for RaftRng {
+impl rand::TryRng for RaftRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use hdrhistogram::Histogram;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};

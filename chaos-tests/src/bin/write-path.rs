@@ -22,7 +22,7 @@ use model::id::{RequestId, SessionId, SessionKey, Slot, TenantId};
 use model::name::SessionName;
 use model::time::Clock as _;
 use rand::distr::{Alphanumeric, SampleString as _};
-use rand::{Rng, SeedableRng as _};
+use rand::{Rng, RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 use service::ServiceConfig;

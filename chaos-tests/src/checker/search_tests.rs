@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use model::id::Version;
 use proptest::prelude::*;
+use rand::SeedableRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tokio::time::Instant;
 

@@ -317,7 +317,8 @@ impl Scenario {
             let least = rules.min_writes_under_fault;
             let claim = format!("{met} writes succeeded while a fault was there, at least {least}");
             coverage.claim(claim, met >= least);
-            let met = count_writes_during(&load, &[first..=u64::MAX]);
+            let later = first..=u64::MAX;
+            let met = count_writes_during(&load, &[later]);
             let least = rules.min_writes_after_fault;
             let claim = format!("{met} writes succeeded after the first fault, at least {least}");
             coverage.claim(claim, met >= least);

@@ -82,7 +82,7 @@ async fn run(target: Target, history: Arc<History>, seen: Arc<Mutex<Samples>>) {
     let mut period = interval(SAMPLE_INTERVAL);
     period.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut ready = vec![false; target.nodes.len()];
-    for round in 0_u64.. {
+    for round in 0..u64::MAX {
         period.tick().await;
         let positions = 0..target.nodes.len();
         if round.is_multiple_of(READY_EVERY) {

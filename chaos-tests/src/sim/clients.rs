@@ -19,7 +19,7 @@ use model::limits::MAX_NOT_AFTER;
 use model::shard::IdempotencyTag;
 use model::tenant::{Policy, Retention};
 use model::time::{Clock as _, UnixMillis};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use tokio::time::{sleep, timeout};

@@ -6,7 +6,7 @@
 //! other faults of a seed.
 
 use model::id::{GroupId, NodeId};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::id::NodeId;
-use rand::Rng as _;
+use rand::RngExt as _;
 use storage::disk::CrashKeeps;
 use tokio::time::Instant;
 

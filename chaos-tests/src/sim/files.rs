@@ -4,7 +4,7 @@
 //! nodes find such a file damaged.
 
 use model::id::NodeId;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use storage::disk::Disk as _;
 

@@ -14,7 +14,7 @@ use model::id::{GroupId, NodeId, RequestId, SessionId, SessionKey, TenantId, Ver
 use model::placement::ShardTable;
 use model::rebalance::REPLICAS;
 use model::time::Clock as _;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::time::Instant;
 
 use super::clients::{TENANT, new_session_id, op};

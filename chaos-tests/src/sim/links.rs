@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::id::NodeId;
 use raft::transport::testing::Link;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
 use super::faults::Fault::{self, CutOneWay, CutPair, Isolate, SlowLinks};

@@ -20,7 +20,7 @@ use raft::host::{AttachedService, Engines, Host, HostConfig, LogWriter};
 use raft::log_time::ClusterClock;
 use raft::shard::EventSink;
 use raft::transport::{InboundHandler, StartError as TransportError, Transport};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use service::{Service, ServiceConfig};
 use storage::disk::{CrashKeeps, SimDisk, SimImage};

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use model::id::NodeId;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::faults::Fault;
 use super::machine::Machine;

@@ -10,7 +10,7 @@ use model::id::{GroupId, NodeId, RequestId};
 use model::meta::{MetaState, NodePhase};
 use parking_lot::Mutex;
 use raft::host::{ClusterChangeError, Host};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use storage::disk::CrashKeeps;
 

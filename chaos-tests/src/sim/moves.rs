@@ -11,7 +11,7 @@ use std::time::Duration;
 use model::id::{GroupId, NodeId, ShardId};
 use model::meta::NodePhase;
 use model::placement::all_groups;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use tokio::time::Instant;
 

@@ -13,7 +13,7 @@ use raft::timing::RaftTimers;
 use raft::transport::testing::Link;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use storage::log::LogConfig;
 
 use super::clock::MONTH_END;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use model::id::{GroupId, NodeId};
 use model::meta::NodeAddress;
 use raft::error::{Fatal, StartError};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use storage::disk::CrashKeeps;
 use tokio::time::{Instant, sleep_until};

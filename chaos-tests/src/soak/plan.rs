@@ -13,7 +13,7 @@ use std::fmt;
 use std::time::Duration;
 
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 /// A kind of fault.

@@ -11,7 +11,7 @@ use kit::SHARDS;
 use model::id::{SessionId, Version};
 use model::placement::founding_shard;
 use parking_lot::Mutex;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;

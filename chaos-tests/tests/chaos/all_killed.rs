@@ -6,7 +6,7 @@ use chaos_tests::run::{Load, create_sessions, fill_sessions, revision_now, start
 use chaos_tests::target::Target;
 use futures::future::join_all;
 use kit::{until_within, variable};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use rustix::process::Signal;
 use tokio::time::Instant;
 

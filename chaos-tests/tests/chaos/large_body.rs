@@ -7,7 +7,7 @@ use chaos_tests::history::{Operation, OperationOutcome};
 use chaos_tests::run::{Load, create_sessions};
 use chaos_tests::target::Target;
 use kit::Cluster;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 
 use crate::{dev, start_balanced};
 

@@ -42,10 +42,18 @@ impl<const N: usize> Rows<N> {
             .then(|| Self(bytes.to_vec()))
     }
 
+    #[expect(
+        clippy::chunks_exact_to_as_chunks,
+        reason = "a const argument cannot depend on `N`"
+    )]
+    fn whole_rows(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+        bytes.chunks_exact(Self::ROW)
+    }
+
     /// Reads the whole rows of an object that may be damaged, and puts them in order: one wrong id would otherwise hide
     /// other rows from a search.
     pub(crate) fn salvage(bytes: &[u8]) -> Self {
-        let mut rows: Vec<&[u8]> = bytes.chunks_exact(Self::ROW).collect();
+        let mut rows: Vec<&[u8]> = Self::whole_rows(bytes).collect();
         rows.sort_by_key(|row| row.first_chunk::<KEY_BYTES>().copied());
         rows.dedup_by_key(|row| row.first_chunk::<KEY_BYTES>().copied());
         Self(rows.concat())
@@ -62,7 +70,7 @@ impl<const N: usize> Rows<N> {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (SessionKey, &[u8; N])> {
-        let rows = self.0.chunks_exact(Self::ROW);
+        let rows = Self::whole_rows(&self.0);
         rows.filter_map(|row| Some((read_key(row)?, row.last_chunk::<N>()?)))
     }
 

@@ -261,7 +261,7 @@ impl BackupSet {
 
     /// Stores the table of contents. This makes the backup complete.
     pub(crate) async fn store(&self, place: &BackupStore) -> Result<(), Problem> {
-        let checksum = Some(self.sum()?).filter(|_| self.format >= FORMAT_SINCE_15);
+        let checksum = (self.format >= FORMAT_SINCE_15).then_some(self.sum()?);
         let text = serde_json::to_vec_pretty(&Self {
             checksum,
             ..self.clone()
@@ -330,9 +330,8 @@ impl ContentHash {
     }
 
     pub(crate) fn add(&mut self, hash: &[u8; 32]) {
-        for (sum, part) in self.0.iter_mut().zip(hash.chunks_exact(8)) {
-            let part = part.try_into().map_or(0, u64::from_be_bytes);
-            *sum = sum.wrapping_add(part);
+        for (sum, part) in self.0.iter_mut().zip(hash.as_chunks().0) {
+            *sum = sum.wrapping_add(u64::from_be_bytes(*part));
         }
     }
 

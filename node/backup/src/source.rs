@@ -281,7 +281,7 @@ impl<'a> SourceCluster<'a> {
         let missing = self.cluster.regions.iter().filter(is_missing);
         let missing: Vec<&str> = missing.map(|region| region.name.as_str()).collect();
         let text = format!("shards of {} do not answer", missing.join(", "));
-        Some(text).filter(|_| !missing.is_empty())
+        (!missing.is_empty()).then_some(text)
     }
 
     /// Whether sessions can move from one shard to another.

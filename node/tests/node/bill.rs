@@ -11,7 +11,7 @@ use kit::{Cluster, LIMIT, seed, until};
 use model::calendar::Month;
 use model::time::UnixMillis;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;

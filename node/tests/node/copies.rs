@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use kit::{Cluster, seed, until};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::time::{Instant, MissedTickBehavior, interval};

@@ -11,7 +11,7 @@ use futures::future::join_all;
 use kit::resources::{MIB, memory, processor_time};
 use kit::{Cluster, seed, until, variable};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::time::{Instant, interval, sleep, sleep_until};

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use kit::{seed, until};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use reqwest::StatusCode;
 use serde_json::json;
 use tokio::runtime::Builder;

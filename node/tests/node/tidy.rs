@@ -126,6 +126,10 @@ fn every_member_takes_lints_and_dependencies_from_the_workspace() {
         .iter()
         .filter(|path| !name(path).contains("/fuzz/"))
     {
+        // It has no code, and its dependencies are those of other packages.
+        if path.ends_with("workspace-hack/Cargo.toml") {
+            continue;
+        }
         let manifest: toml::Table = toml::from_str(&read(path)).unwrap();
         if manifest.get("lints")
             != toml::from_str::<toml::Table>("lints.workspace = true")
@@ -136,10 +140,6 @@ fn every_member_takes_lints_and_dependencies_from_the_workspace() {
                 "{}: [lints] workspace = true is missing",
                 name(path)
             ));
-        }
-        // Its dependencies are those of other packages.
-        if path.ends_with("workspace-hack/Cargo.toml") {
-            continue;
         }
         for section in ["dependencies", "dev-dependencies", "build-dependencies"] {
             let Some(section) = manifest.get(section).and_then(toml::Value::as_table) else {

@@ -6,7 +6,7 @@
 #[cfg(any(test, feature = "testing"))]
 use std::{cell::RefCell, marker::PhantomData};
 
-use rand::RngCore;
+use rand::Rng;
 #[cfg(any(test, feature = "testing"))]
 use rand::{SeedableRng as _, rngs::StdRng};
 
@@ -43,7 +43,7 @@ impl Drop for SeedGuard {
 }
 
 /// Calls `with` with the random number generator.
-pub fn with_rng<T>(with: impl FnOnce(&mut dyn RngCore) -> T) -> T {
+pub fn with_rng<T>(with: impl FnOnce(&mut dyn Rng) -> T) -> T {
     #[cfg(any(test, feature = "testing"))]
     if let Some(mut seeded) = SEEDED.take() {
         let drawn = with(&mut seeded);

@@ -19,7 +19,7 @@ use model::id::{GroupId, RegionId, SessionKey, ShardId, TenantId, Version};
 use model::shard::{LedgerPart, LedgerRecord, Location, SessionTransfer};
 use model::tenant::replication::ReplicationMode;
 use model::time::UnixMillis;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use tokio::time::{sleep, timeout};
 

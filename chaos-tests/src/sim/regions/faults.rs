@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use model::id::{NodeId, RegionId};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use tokio::time::Instant;
 

@@ -9,7 +9,7 @@ use model::meta::{NodeAddress, RegionRecord};
 use model::placement;
 use raft::host::FirstNodes;
 use raft::transport::testing::Link;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 use crate::sim::clock::MONTH_END;

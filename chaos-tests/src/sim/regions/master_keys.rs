@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use model::id::NodeId;
 use parking_lot::Mutex;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use service::{KeyRing, MasterKey};
 use tokio::time::sleep;

@@ -17,7 +17,7 @@ use model::tenant::replication::{FailoverMode, ReplicationMode, SilentSuccessor}
 use model::tenant::service::Tenancy as _;
 use model::tenant::{Policy, ReplicationSettings, Retention};
 use model::time::Clock as _;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use tokio::time::{sleep, timeout};

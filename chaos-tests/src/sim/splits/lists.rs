@@ -10,7 +10,7 @@ use std::time::Duration;
 use interface::{ListRequest, NoPermit, Sessions as _, WriteRequest};
 use model::id::{RequestId, SessionId, SessionKey, TenantId};
 use model::time::Clock as _;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use tokio::task::JoinSet;
 use tokio::time::sleep;

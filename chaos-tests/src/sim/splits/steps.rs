@@ -10,7 +10,7 @@ use model::id::{GroupId, NodeId, RegionId, ShardId};
 use model::placement::Split;
 use model::shard::split::{SplitState, Stage};
 use raft::shard::ShardGroup;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use tokio::time::{Instant, sleep};
 

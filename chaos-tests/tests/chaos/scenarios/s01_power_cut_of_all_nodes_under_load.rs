@@ -9,7 +9,7 @@ use chaos_tests::faults::process::PowerCut;
 use chaos_tests::scenario::Rules;
 use chaos_tests::workload::Mix;
 use kit::variable;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::time::Instant;
 
 use crate::scenarios::play::Play;

@@ -9,7 +9,7 @@ use chaos_tests::faults::process::Paused;
 use chaos_tests::history::Action;
 use chaos_tests::workload::{Client, ClientRequest};
 use kit::variable;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

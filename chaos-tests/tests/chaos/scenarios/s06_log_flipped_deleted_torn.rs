@@ -15,7 +15,7 @@ use chaos_tests::history::{Action, OperationOutcome};
 use chaos_tests::rig::DATA_FOLDER;
 use chaos_tests::scenario::Rules;
 use chaos_tests::workload::Mix;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use crate::scenarios::play::Play;
 use crate::scenarios::scenario_client::{SMALL_BYTES, ScenarioClient};

@@ -17,7 +17,7 @@ use chaos_tests::workload::Mix;
 use futures::future::join_all;
 use kit::SHARDS;
 use model::status::GroupStatus;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use crate::scenarios::play::Play;
 use crate::scenarios::scenario_client::ScenarioClient;

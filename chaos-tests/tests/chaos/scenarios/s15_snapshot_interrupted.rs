@@ -24,7 +24,7 @@ use chaos_tests::scenario::Rules;
 use futures::future::join_all;
 use kit::SHARDS;
 use model::id::GroupId;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use crate::scenarios::play::Play;
 use crate::scenarios::scenario_client::ScenarioClient;

@@ -370,7 +370,7 @@ async fn watch(address: String, target: Target, counts: Arc<Counts>) {
     );
     let mut open = Vec::new();
     let mut period = interval(Duration::from_millis(100));
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         while open.len() < STREAMS
             && let Ok(mut stream) = TcpStream::connect(&address).await
         {

@@ -15,7 +15,7 @@ use chaos_tests::target::Target;
 use chaos_tests::workload::Mix;
 use futures::future::join_all;
 use kit::{seed, variable};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use rustix::process::Signal;
 use serde_json::{Value, json};

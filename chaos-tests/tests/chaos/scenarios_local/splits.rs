@@ -15,7 +15,7 @@ use chaos_tests::scenario::{Rules, Scenario};
 use chaos_tests::target::Target;
 use chaos_tests::workload::{Client, ClientRequest, Mix, version};
 use kit::{Cluster, seed, until, variable};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use rustix::process::Signal;
 use serde_json::Value;

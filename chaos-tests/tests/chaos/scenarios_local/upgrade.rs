@@ -23,7 +23,7 @@ use chaos_tests::upgrade::{MixedCluster, Programs, Release};
 use chaos_tests::workload::{Document, Mix};
 use kit::{seed, variable};
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use tokio::time::Instant;
 

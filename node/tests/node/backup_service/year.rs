@@ -10,7 +10,7 @@ use environment::config::{Keep, Schedule};
 use environment::exit::Problem;
 use jiff::Timestamp;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{Instant, timeout};
 
 use super::{Place, Site, files, noise};

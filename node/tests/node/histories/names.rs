@@ -10,7 +10,7 @@ use std::time::Duration;
 use model::id::RegionId;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::json;
 
 use super::expected::SessionState;

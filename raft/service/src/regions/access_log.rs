@@ -203,7 +203,7 @@ impl NodeRequest for LastServed {
 mod tests {
     use model::id::{SessionId, TenantId};
     use rand::rngs::StdRng;
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
 
     use super::*;
 

@@ -8,7 +8,7 @@ use interface::{NoPermit, Refused};
 use model::id::NodeId;
 use model::shard::IdempotencyTag;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use tokio::time::Instant;
 
 use super::*;

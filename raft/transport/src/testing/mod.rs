@@ -20,7 +20,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use primitives::id::NodeId;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::mpsc;
 use tokio_util::task::TaskTracker;
 

@@ -15,7 +15,7 @@ use model::sharing::SharingRefusal;
 use model::tenant::Policy;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 

@@ -26,7 +26,7 @@ use interface::{NoPermit, Sessions as _, WriteOp, WriteRequest};
 use model::id::{RequestId, SessionId, SessionKey, TenantId};
 use model::tenant::replication::ReplicationMode;
 use parking_lot::Mutex;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use tokio::task::JoinSet;
 use tokio::time::sleep;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use model::backup::Frame;
 use model::id::RegionId;
 use model::sharing::MAX_LOCK_TTL;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use tokio::time::sleep;
 

@@ -19,7 +19,7 @@ use interface::{
 use model::id::{NodeId, RequestId, SessionId, SessionKey, Slot};
 use model::sharing::{LockToken, MAX_LOCK_TTL, SharingRefusal};
 use model::time::Clock as _;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 

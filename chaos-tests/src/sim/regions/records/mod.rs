@@ -24,7 +24,7 @@ use model::id::{NodeId, TenantId};
 use model::meta::TenantChange;
 use model::tenant::service::Tenancy as _;
 use parking_lot::Mutex;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;

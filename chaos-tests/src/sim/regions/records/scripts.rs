@@ -12,7 +12,7 @@ use model::status::{RegionAction, RegionRequest};
 use model::tenant::ReplicationSettings;
 use model::tenant::replication::{FailoverMode, ReplicationMode, SilentSuccessor};
 use model::tenant::service::Tenancy as _;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use tokio::time::{Instant, sleep};
 

@@ -18,7 +18,7 @@ use model::shard::AuditEvent;
 use model::tenant::service::{NewKey, Tenancy as _};
 use model::tenant::{KeyHash, KeyId, Role};
 use model::time::Clock as _;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, IteratorRandom as _};
 use tokio::time::sleep;

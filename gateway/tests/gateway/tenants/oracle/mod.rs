@@ -20,7 +20,7 @@ use model::id::{SessionId, TenantId};
 use model::shard::{CallCounts, Report};
 use model::tenant::service::Tenancy as _;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 
 use self::arithmetic::{CLOSING_DELAY, Catalog, DAY, History, Term, Usage};

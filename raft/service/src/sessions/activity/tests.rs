@@ -7,7 +7,7 @@ use model::shard::Record;
 use model::tenant::service::Tenancy as _;
 use model::time::Clock as _;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::task::JoinSet;
 
 use super::received::Received;

@@ -148,7 +148,7 @@ pub fn sessions_with_conflicts(
                 None if is_last => return Ok(found),
                 None => found.push((session, 1)),
             }
-            next = Some((session, version.next())).filter(|_| is_full);
+            next = is_full.then_some((session, version.next()));
         }
     }
     Ok(found)

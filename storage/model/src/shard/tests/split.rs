@@ -213,7 +213,7 @@ proptest! {
                 (None, Some(Stage::Counted(_))) if pace == 0 => SplitStep::Divide(split),
                 (None, _) => SplitStep::Count(split),
             };
-            let mut commands = vec![command.clone()];
+            let mut commands = vec![command];
             let is_first = pace == 1 && place >= begins;
             if place >= begins && pace < 3 {
                 commands.insert(usize::from(!is_first), Command::Split(next));

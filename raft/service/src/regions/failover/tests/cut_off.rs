@@ -6,7 +6,7 @@ use std::time::Duration;
 use interface::{Failure, Sessions as _};
 use model::id::SessionId;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::{Clients, GEO_AUTOMATIC, REQUEST, until};

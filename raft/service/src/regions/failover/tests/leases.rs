@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::id::RegionId;
 use model::meta::{LOSS_TIMEOUT, RENEW_INTERVAL};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{Instant, advance};
 
 use crate::regions::failover::failure_detector::Renewals;

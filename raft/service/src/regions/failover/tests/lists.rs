@@ -41,7 +41,7 @@ impl Clients {
 
     /// Moves sessions between all regions, for ever.
     async fn move_on(&self, ids: &[SessionId], begin: usize) {
-        for round in begin.. {
+        for round in begin..usize::MAX {
             let session = ids[round * 7 % ids.len()];
             let to = REGIONS[(round / 3 + round) % 3];
             let service = self.regions.service(to);
