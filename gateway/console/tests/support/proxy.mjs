@@ -56,6 +56,7 @@ export function startProxy(targets, kind) {
     client.on('error', () => undefined);
     const socket = await connectToAny(targets, turn++);
     if (!socket) return client.destroy();
+    if (client.destroyed) return socket.destroy();
     const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
     socket.write(`GET ${url} HTTP/1.1\r\n${lines.join('')}\r\n`);
     pipeline(client, socket, client, () => undefined);
@@ -70,6 +71,8 @@ export function startProxy(targets, kind) {
     const target = targets.findIndex((url) => url.endsWith(`:${socket.remotePort}`));
     const { method, url: path, headers } = request;
     const forwarded = send({ method, path, headers, createConnection: () => socket }, (answer) => {
+      // `pipeline` throws if the client has left meanwhile.
+      if (response.destroyed) return void socket.destroy();
       response.writeHead(answer.statusCode, [...answer.rawHeaders, 'X-Target', target]).flushHeaders();
       pipeline(answer, response, () => undefined);
     });

@@ -78,6 +78,8 @@ export class CdpAddress {
     // The browser builds the addresses in its answers from `Host`.
     const sent = forward({ host: '127.0.0.1', port: upstream.address.port, method, path, headers: { host } }).end();
     const [answer] = (await once(sent.on('error', ignore), 'response')) as [IncomingMessage];
+    // `pipeline` throws if the client has left meanwhile.
+    if (response.destroyed) return void answer.destroy();
     pipeline(answer, response.writeHead(answer.statusCode ?? 502, answer.headers), ignore);
   }
 

@@ -46,5 +46,6 @@ export async function passOn(reply: IncomingMessage, { request, response, socket
   }
   const type = request.url?.includes('/downloads/') ? 'application/octet-stream' : 'application/json';
   const headers = { 'Content-Type': type, ...headersLike(reply, /^content-length$/), ...activityHeaders(reply) };
-  await pipeline(reply, response.writeHead(200, headers));
+  // If the response is closed already, `pipeline` fails and leaves its source open.
+  await pipeline(reply, response.writeHead(200, headers)).finally(() => reply.destroy());
 }

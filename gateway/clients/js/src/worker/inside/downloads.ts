@@ -89,7 +89,9 @@ export class Downloads {
     // The receiver disconnects after the last byte, which can be before the pipeline has seen the file's end.
     // A client whose transfer fails gets an error of its own.
     if (download) download.wasFetched = true;
-    await pipeline(createReadStream(path), response.writeHead(200, { 'Content-Length': file.size }));
+    const content = createReadStream(path);
+    // If the response is closed already, `pipeline` fails and leaves its source open.
+    await pipeline(content, response.writeHead(200, { 'Content-Length': file.size })).finally(() => content.destroy());
   }
 
   /** The warning, if any, for owners that close. Playwright may have read their files as empty ones. */
