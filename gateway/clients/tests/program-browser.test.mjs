@@ -226,7 +226,7 @@ test('a command gets the address but not the key, and its exit code counts', RAR
 });
 
 const TOOLS = {
-  Stagehand: ['node', '--experimental-websocket', '--input-type=module', '-e', `
+  Stagehand: ['node', '--input-type=module', '-e', `
 import { localBrowser, Stagehand } from '@browserbasehq/stagehand';
 const browser = await localBrowser.connect({ cdpUrl: process.env.PSP_CDP_URL });
 const stagehand = await Stagehand.create({ browser });

@@ -362,7 +362,7 @@ test("Stagehand's error names what works", RARE, async (t) => {
   const code = `
 import { localBrowser } from '@browserbasehq/stagehand';
 await localBrowser.connect({ cdpUrl: process.env.PSP_CDP_URL });`;
-  const command = ['node', '--experimental-websocket', '--input-type=module', '-e', code];
+  const command = ['node', '--input-type=module', '-e', code];
   const words = ['browser', '--hosted', await hosting.store(), '--', ...command];
   await start(t, words, { cwd: join(CLIENTS, 'tests') }).ends(1, /Stagehand 4.*without --hosted/);
 });

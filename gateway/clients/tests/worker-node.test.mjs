@@ -38,9 +38,12 @@ test('the sandbox gets the libraries of Node.js, and nothing beside them', async
 
 const lacksConda = () => spawnSync('micromamba', ['--version']).error && 'needs micromamba';
 
-test("it runs on conda-forge's Node.js", { ...RARE, skip: RARE.skip || lacksConda() }, async (t) => {
-  const cwd = folderWith(t);
-  const options = ['--yes', '--prefix', join(cwd, 'node'), '--override-channels', '--channel', 'conda-forge'];
-  await run(['micromamba', 'create', ...options, 'nodejs=24'], { cwd });
-  await check(join(cwd, 'node/bin/node'));
-});
+// Release 0.11.0 ran on Node.js 20, so the package must still start there.
+for (const version of [26, 20]) {
+  test(`it runs on conda-forge's Node.js ${version}`, { ...RARE, skip: RARE.skip || lacksConda() }, async (t) => {
+    const cwd = folderWith(t);
+    const options = ['--yes', '--prefix', join(cwd, 'node'), '--override-channels', '--channel', 'conda-forge'];
+    await run(['micromamba', 'create', ...options, `nodejs=${version}`], { cwd });
+    await check(join(cwd, 'node/bin/node'));
+  });
+}

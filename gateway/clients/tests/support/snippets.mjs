@@ -16,8 +16,7 @@ import { run } from './programs.mjs';
 import { PARTS } from './site.mjs';
 
 const LANGUAGES = {
-  // Stagehand needs the WebSocket that Node.js has from 22 on.
-  js: { file: 'snippet.mjs', command: ['node', '--experimental-websocket'] },
+  js: { file: 'snippet.mjs', command: ['node'] },
   python: { file: 'snippet.py', command: ['python'] },
   sh: { file: 'snippet.sh', command: ['bash', '-euo', 'pipefail'] },
 };

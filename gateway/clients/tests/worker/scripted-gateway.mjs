@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import http from 'node:http';
 import http2 from 'node:http2';
 import { join } from 'node:path';
-import { Duplex, pipeline } from 'node:stream';
+import { pipeline } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { clearInterval, setInterval } from 'node:timers';
 import { WebSocketServer, createWebSocketStream } from '../../js/node_modules/ws/wrapper.mjs';
@@ -33,10 +33,7 @@ export async function startScriptedGateway({ args, env } = {}) {
   async function send(line, body, headers) {
     const [method, path] = line.split(' ');
     const stream = tunnel.request({ ':method': 'CONNECT', ':authority': 'worker' }).on('error', ignore);
-    // An HTTP/2 stream of Node.js 20 can corrupt the batched writes of `node:http`.
-    const connection = new Duplex({ read: ignore, write: (chunk, _, done) => stream.write(chunk, done) });
-    stream.on('data', (chunk) => connection.push(chunk)).on('close', () => connection.push(null));
-    const request = http.request({ method, path, headers, createConnection: () => connection });
+    const request = http.request({ method, path, headers, createConnection: () => stream });
     const [response] = await once(request.end(typeof body === 'string' ? body : JSON.stringify(body)), 'response');
     const content = await text(response).finally(() => stream.close());
     return { status: response.statusCode, headers: response.headers, text: content, json: JSON.parse(content || '{}') };
@@ -44,6 +41,8 @@ export async function startScriptedGateway({ args, env } = {}) {
 
   const server = http.createServer((request, response) => {
     const passed = http.request(node + request.url, { method: request.method, headers: request.headers }, (reply) => {
+      // `pipeline` throws if the worker has closed its connection meanwhile.
+      if (response.destroyed) return void reply.destroy();
       response.writeHead(reply.statusCode, reply.headers).flushHeaders();
       pipeline(reply, response, ignore);
     });

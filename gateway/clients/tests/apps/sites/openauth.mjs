@@ -11,13 +11,6 @@ const lifetime = 10;
 
 const load = (name) => importFrom('openauth', name);
 
-// The issuer needs this to revoke tokens, and Node.js 20 lacks it.
-Array.fromAsync ??= async (items) => {
-  const all = [];
-  for await (const item of items) all.push(item);
-  return all;
-};
-
 async function connect() {
   await fetch('/session', { method: 'POST' });
   return {
