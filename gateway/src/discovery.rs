@@ -66,7 +66,8 @@ impl Discovery {
                 format!("{url};excluded")
             }
         });
-        HeaderValue::from_str(&entries.collect::<Vec<_>>().join(", ")).ok()
+        // As bytes, because a host may have letters beyond ASCII.
+        HeaderValue::from_bytes(entries.collect::<Vec<_>>().join(", ").as_bytes()).ok()
     }
 
     /// Whether the node has no reason to send clients elsewhere.

@@ -141,7 +141,7 @@ pub(crate) fn insert_name(headers: &mut HeaderMap, name: &SessionName) {
 pub(crate) fn append_warning(headers: &mut HeaderMap, warning: &str) {
     let name = HeaderName::from_static("psp-warning");
     if headers.get_all(&name).iter().count() < MAX_WARNINGS {
-        let value = HeaderValue::from_str(warning).expect("a warning is printable ASCII");
+        let value = HeaderValue::try_from(warning.as_bytes()).expect("a warning is printable");
         headers.append(name, value);
     }
 }

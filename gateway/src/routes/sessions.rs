@@ -437,7 +437,7 @@ pub(super) fn session_headers(call: &Call, reply: &WriteReply) -> HeaderMap {
         insert_name(&mut headers, name);
     }
     let leader = call.app.sessions.leader_url(reply.session);
-    if let Some(leader) = leader.and_then(|url| HeaderValue::try_from(url).ok()) {
+    if let Some(leader) = leader.and_then(|url| HeaderValue::from_bytes(url.as_bytes()).ok()) {
         headers.insert(LEADER, leader);
     }
     headers

@@ -97,8 +97,10 @@ mod tests {
 
     #[test]
     fn only_the_providers_token_for_this_sign_in_is_valid() {
-        let new_key =
-            || EncodingKey::from_ec_der(&rcgen::KeyPair::generate().unwrap().serialize_der());
+        let new_key = || {
+            let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+            EncodingKey::from_ec_der(&pair.serialize_der())
+        };
         let key = new_key();
         let keys = json!({"keys": [{"kty": "other"}, Jwk::from_encoding_key(&key, Algorithm::ES256).unwrap()]});
         let expected = Expected {

@@ -165,7 +165,7 @@ fn pairs(list: &str) -> Option<BTreeMap<String, String>> {
 }
 
 fn header(name: &str, value: &str) -> Option<(HeaderName, HeaderValue)> {
-    let mut value = HeaderValue::from_str(value.trim()).ok()?;
+    let mut value = HeaderValue::from_bytes(value.trim().as_bytes()).ok()?;
     value.set_sensitive(true);
     Some((name.trim().parse().ok()?, value))
 }
@@ -215,5 +215,11 @@ mod tests {
         for wrong in ["collector:4318", "grpc://collector:4317", ""] {
             assert!(traces_url(wrong).is_none(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_header_may_have_letters_beyond_ascii() {
+        let headers = header_list("x-team=caf%C3%A9").unwrap();
+        assert_eq!(headers["x-team"].as_bytes(), "caf\u{e9}".as_bytes());
     }
 }

@@ -67,7 +67,7 @@ impl Page {
             "other=caf\u{e9}; {}",
             self.cookie.split(';').next().unwrap()
         );
-        let mut request = request.header("cookie", cookies);
+        let mut request = request.header("cookie", cookies.into_bytes());
         if !self.secret.is_empty() {
             request = request.header("psp-console", &self.secret);
         }
