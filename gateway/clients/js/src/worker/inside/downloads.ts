@@ -89,7 +89,7 @@ export class Downloads {
     // The receiver disconnects after the last byte, which can be before the pipeline has seen the file's end.
     // A client whose transfer fails gets an error of its own.
     if (download) download.wasFetched = true;
-    const content = createReadStream(path);
+    const content = createReadStream(path).on('error', ignore);
     // If the response is closed already, `pipeline` fails and leaves its source open.
     await pipeline(content, response.writeHead(200, { 'Content-Length': file.size })).finally(() => content.destroy());
   }
