@@ -8,6 +8,7 @@ use model::shard::{Conflict, Live, Record, Revision};
 use model::time::UnixMillis;
 
 use crate::encryption::content::{self, ContentError};
+use crate::encryption::keys::SealingKey;
 use crate::error::TryError;
 use crate::node::local_node::LocalNode;
 use crate::node::view::{View, job_size};
@@ -64,6 +65,19 @@ impl Documents {
             self.cache.insert(session_key, live.version, &plain);
         }
         Ok(plain)
+    }
+
+    /// The key of a session that has this version in the view. A cached document saves the read from RocksDB.
+    pub(crate) fn sealing_key(
+        &self,
+        view: &View,
+        session_key: SessionKey,
+        version: Version,
+    ) -> Result<SealingKey, ContentError> {
+        match self.cache.get(&session_key, version) {
+            Some(plain) => Ok(plain.key.clone()),
+            None => content::load_key(view, &self.node.keys, session_key),
+        }
     }
 
     /// An older version of a session, if it is kept, and when its content was last written.

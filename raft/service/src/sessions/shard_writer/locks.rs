@@ -344,7 +344,7 @@ impl ShardWriter {
             tenant_keys(&self.node.keys, job.group, key.tenant, job.deadline).await?;
             self.tokenizer(job)?.placeholder_key()
         } else {
-            content::load_key(round.view, &self.node.keys, key)?
+            self.documents.sealing_key(round.view, key, round.version)?
         };
         let (renewed, until) = (
             round.state.live_lock(round.now),

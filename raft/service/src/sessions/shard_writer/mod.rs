@@ -20,6 +20,7 @@ mod chunks;
 mod clean_report;
 mod failures;
 mod kept_report;
+mod leader_checks;
 mod locks;
 pub(crate) mod merge;
 pub(crate) mod name_check;
@@ -71,6 +72,7 @@ use crate::tenancy::session_limits::SessionLimits;
 use crate::tenancy::storage_limits::StorageLimits;
 use chunks::Uploads;
 use failures::Failures;
+use leader_checks::LeaderChecks;
 use merge::Expiry;
 use raft_api::shard::ShardGroup;
 use sites::SiteWrite;
@@ -201,6 +203,7 @@ pub(crate) struct ShardWriter {
     queues: Arc<SessionQueues>,
     uploads: Arc<Uploads>,
     pub(crate) waiters: Waiters,
+    leader_checks: LeaderChecks,
     failures: Failures,
 }
 
@@ -219,6 +222,7 @@ impl ShardWriter {
             queues: Arc::clone(&core.queues),
             uploads: Arc::default(),
             waiters: Waiters::default(),
+            leader_checks: LeaderChecks::default(),
             failures: Failures::default(),
         }
     }

@@ -226,7 +226,7 @@ impl ShardWriter {
         let (Some(scope), key) = (&round.job.request.scope, round.job.session_key()) else {
             return Ok(true);
         };
-        let sealing_key = content::load_key(round.view, &self.node.keys, key)?;
+        let sealing_key = self.documents.sealing_key(round.view, key, live.version)?;
         Ok(content::open_summary(&sealing_key, key, &live.summary)?.is_in(Some(scope)))
     }
 
@@ -265,7 +265,7 @@ impl ShardWriter {
             ..
         } = round;
         let (key, mut at) = (job.session_key(), circumstances(live, now));
-        let sealing_key = content::load_key(view, &self.node.keys, key)?;
+        let sealing_key = self.documents.sealing_key(view, key, live.version)?;
         let mut table = self.site_table(view, key, live, &sealing_key).await?;
         let (mut report, mut share) = (SharingReport::default(), None);
         let (as_of, site) = match round.op {

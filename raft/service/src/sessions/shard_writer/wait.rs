@@ -13,7 +13,6 @@ use model::time::UnixMillis;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::ShardWriter;
-use crate::encryption::content;
 use crate::encryption::sharing::circumstances;
 use crate::error::TryError;
 use crate::node::view::View;
@@ -21,9 +20,6 @@ use crate::regions::homes::find_live;
 use crate::routing::wire::sharing::Awaited;
 use crate::sessions::waiters::Position;
 use raft_api::shard::ShardGroup;
-
-/// How soon a wait notices that its node no longer leads, or stops.
-const LEADER_CHECK: Duration = Duration::from_millis(250);
 
 /// The state of an awaited event.
 enum Outlook {
@@ -67,11 +63,7 @@ impl ShardWriter {
             let Outlook::NotWithin(time) = outlook else {
                 return Ok(true);
             };
-            let deposed = async {
-                while leads() {
-                    sleep(LEADER_CHECK).await;
-                }
-            };
+            let deposed = self.leader_checks.until_deposed(group.id(), leads);
             tokio::select! {
                 biased;
                 () = sleep_until(deadline) => return Ok(false),
@@ -128,11 +120,10 @@ impl ShardWriter {
         known: &[(String, Health)],
     ) -> Result<Outlook, TryError> {
         let (view, now) = (View::of(group)?, group.log_time());
-        let Some(live) = find_live(&view, key, Record::load(&view, key.tenant, key.session)?)?
-        else {
+        let Some(live) = find_live(&view, key, Record::load_shared(&view, key)?)? else {
             return Ok(Outlook::Occurred);
         };
-        let sealing_key = content::load_key(&view, &self.node.keys, key)?;
+        let sealing_key = self.documents.sealing_key(&view, key, live.version)?;
         let table = self.site_table(&view, key, &live, &sealing_key).await?;
         let statuses = table.statuses(circumstances(&live, now), None, None);
         let statuses = statuses.map_err(Refused::Sharing)?.into_iter();
