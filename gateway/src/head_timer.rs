@@ -30,6 +30,14 @@ impl FirstByte {
     pub(crate) fn note(&self, now: Instant) {
         self.0.lock().first.get_or_insert(now);
     }
+
+    /// Notes that hyper waits for the next request.
+    fn expect_request(&self) {
+        let mut state = self.0.lock();
+        if std::mem::replace(&mut state.has_waited, true) {
+            state.first = None;
+        }
+    }
 }
 
 /// The timer with which hyper limits the time for a head.
@@ -44,16 +52,17 @@ impl Timer for HeadTimer {
     }
 
     fn sleep_until(&self, deadline: std::time::Instant) -> Pin<Box<dyn hyper::rt::Sleep>> {
-        let mut state = self.first.0.lock();
-        if std::mem::replace(&mut state.has_waited, true) {
-            state.first = None;
-        }
-        drop(state);
+        self.first.expect_request();
         Box::pin(HeadSleep {
             first: self.first.clone(),
             limit: self.limit,
             sleep: Box::pin(sleep_until(deadline.into())),
         })
+    }
+
+    /// Keeps the running timer, instead of registering one for each request. When it is early, [`HeadSleep`] sets it again.
+    fn reset(&self, _sleep: &mut Pin<Box<dyn hyper::rt::Sleep>>, _deadline: std::time::Instant) {
+        self.first.expect_request();
     }
 
     fn now(&self) -> std::time::Instant {
@@ -105,5 +114,27 @@ mod tests {
         first.note(Instant::now());
         sleep.await;
         assert_eq!(began.elapsed(), limit * 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_request_of_a_connection_has_the_whole_time() {
+        let limit = Duration::from_secs(30);
+        for handler_time in [limit / 2, limit * 3] {
+            let first = FirstByte::default();
+            let timer = HeadTimer {
+                first: first.clone(),
+                limit,
+            };
+            let mut sleep = timer.sleep(limit);
+            first.note(Instant::now());
+            tokio::time::advance(handler_time).await;
+            timer.reset(&mut sleep, timer.now() + limit);
+            let silent = tokio::time::timeout(limit * 3 / 4, sleep.as_mut()).await;
+            assert!(silent.is_err(), "the first byte of the last request counts");
+            let began = Instant::now();
+            first.note(began);
+            sleep.await;
+            assert_eq!(began.elapsed(), limit);
+        }
     }
 }

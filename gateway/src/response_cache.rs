@@ -3,11 +3,12 @@
 //! The cache decides nothing about versions or access. Each load still asks the store, and an entry is sent only if the
 //! store names its session and version. So a node needs no replica to use it.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use document::forms::CookiesEnd;
+use http::HeaderValue;
 use metrics::{Counter, Gauge, counter, gauge};
 use model::id::{SessionId, TenantId, Version};
 use model::lru::Lru;
@@ -23,7 +24,7 @@ use crate::negotiate::Coding;
 /// Most bytes of all entries, unless the node sets another limit. One entry may have an eighth.
 const DEFAULT_BYTES: usize = 32 << 20;
 /// Approximate memory of an entry besides its texts.
-const ENTRY_BYTES: usize = 512;
+const ENTRY_BYTES: usize = 640;
 /// No older entry is used. A gateway does not learn of deletions, so this also bounds how long it keeps a deleted login.
 pub(crate) const MAX_AGE: Duration = Duration::from_hours(1);
 /// How often old entries are dropped.
@@ -54,6 +55,8 @@ pub(crate) struct Rendered {
     pub(crate) cookies_end: CookiesEnd,
     /// The time up to which `cookies_end` holds. The clock can jump past it.
     pub(crate) horizon: UnixMillis,
+    /// The `ETag` of a load with the entry's key, once the short path has sent it.
+    pub(crate) tag: OnceLock<HeaderValue>,
 }
 
 impl Rendered {
@@ -196,6 +199,7 @@ mod tests {
             warnings: Vec::new(),
             cookies_end: CookiesEnd::default(),
             horizon: UnixMillis(0),
+            tag: OnceLock::new(),
         };
         cache.insert(key(number), rendered);
     }

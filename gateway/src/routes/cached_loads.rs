@@ -124,7 +124,7 @@ fn headers(app: &App, key: &ResponseKey, cached: &Rendered) -> HeaderMap {
         weak: false,
         session: matches!(key.address, Address::Name(_)).then_some(cached.session),
     };
-    headers.insert(header::ETAG, tag.value());
+    headers.insert(header::ETAG, cached.tag.get_or_init(|| tag.value()).clone());
     headers.insert(
         header::CONTENT_TYPE,
         const { HeaderValue::from_static("application/json") },

@@ -2,6 +2,8 @@
 //!
 //! The body of a PSP client is passed on without being parsed. Large conversions run on a blocking thread.
 
+use std::sync::OnceLock;
+
 use bytes::Bytes;
 use document::Sections;
 use document::forms::{self, Address, CookiesEnd, Exported, Form, Imported, Output};
@@ -219,6 +221,7 @@ impl View {
             warnings,
             cookies_end,
             horizon,
+            tag: OnceLock::new(),
         })
     }
 }
