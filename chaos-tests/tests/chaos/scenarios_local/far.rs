@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use chaos_tests::run::start;
 use kit::{Cluster, until_within};
+use model::status::ClusterStatus;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::time::{Instant, interval};
@@ -231,8 +232,30 @@ async fn without_a_majority_of_meta(users: &Users<'_>) {
     until_within("the meta group accepts changes again", limit, again).await;
 }
 
+/// Whether each node knows that each shard has the leader that the planner wants.
+async fn leaders_are_settled(cluster: &Cluster) -> bool {
+    for node in cluster.nodes() {
+        let request = cluster.http.get(format!("{}/admin/v1/cluster", node.admin));
+        let response = request.send().await.expect("the node answers");
+        let status: ClusterStatus = response.json().await.expect("it is a status");
+        let mut shards = status.placement.iter().filter(|group| group.is_shard());
+        if !shards.all(|shard| shard.leader.is_some() && shard.leader == shard.target_leader) {
+            return false;
+        }
+    }
+    true
+}
+
 /// Stops the region that created a session, after the session has moved away. All other nodes still find it.
 async fn without_the_birth_region(users: &Users<'_>) {
+    // Restarted nodes get their leaderships back after some seconds. A read that meets such a transfer asks twice.
+    let settled = || leaders_are_settled(users.cluster);
+    until_within(
+        "leaderships have returned",
+        Duration::from_secs(60),
+        settled,
+    )
+    .await;
     let id = users.create(EU).await;
     let path = format!("sessions/{id}/move");
     let (status, body) = users
