@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { WebSocketServer } from '../js/node_modules/ws/wrapper.mjs';
 import { ALWAYS, until } from './program/commands.mjs';
-import { agentAt } from './worker/agent-routes.mjs';
+import { agentAt, refOf } from './worker/agent-routes.mjs';
 import { listen } from './worker/hosting.mjs';
 import { groupOf, startScriptedGateway } from './worker/scripted-gateway.mjs';
 
@@ -48,7 +48,6 @@ const leakingPage = (port) => `<link rel="dns-prefetch" href="//dns.other.test">
 </script>`;
 
 const open = (browser, key, url) => browser.send(`PUT /groups/${groupOf(key)}`, { url });
-const hostsOf = async (browser, kind) => (await browser.send('GET /hosts')).json[kind].map(({ host }) => host);
 
 test('a second server and the resolver see nothing of a browser with allowed hosts', ALWAYS, async (t) => {
   const other = await listen(t);
@@ -66,8 +65,8 @@ test('a second server and the resolver see nothing of a browser with allowed hos
 
   await open(browser, 'first', `http://shop.test:${port}/`);
   await open(browser, 'second', `http://tab.other.test:${other.port}/`);
-  await until('the page has tried every way', async () => {
-    const refused = await hostsOf(browser, 'refused');
+  await until('the page has tried every way', () => {
+    const refused = browser.reported('refused');
     const tried = ['127.0.0.1', ...WAYS.map((way) => `${way}.other.test`)];
     assert.deepEqual(
       tried.filter((host) => !refused.includes(host)),
@@ -81,7 +80,7 @@ test('a second server and the resolver see nothing of a browser with allowed hos
   await browser.close();
   assert.equal(other.connections, 0);
   assert.deepEqual([...new Set(readFileSync(NAMES_LOG, 'utf8').trim().split('\n'))], ['shop.test']);
-  assert.deepEqual(await hostsOf(browser, 'contacted'), ['shop.test']);
+  assert.deepEqual(browser.reported('contacted'), []);
   assert.doesNotMatch(gateway.worker.output(), /other\.test/);
 });
 
@@ -110,10 +109,47 @@ test('a changed list reaches a running browser, and closes what it no longer all
     assert.equal((await browser.offer({ allowedHosts: { version: 3, hosts } })).status, 400);
   }
   await open(browser, 'second', `http://late.test:${port}/`);
-  assert.ok((await hostsOf(browser, 'refused')).includes('late.test'));
+  await until('the host is refused', () => browser.reported('refused').includes('late.test'));
   assert.equal(sockets['chat.test'].length, 1);
 
   await browser.offer({ allowedHosts: { version: 3, hosts: ['*.test'] } });
   await until('the page has connected again', () => sockets['chat.test'].length === 2);
   assert.equal(sockets['shop.test'].length, 1);
+});
+
+test('an agent learns which host was refused, however a page has led there', ALWAYS, async (t) => {
+  const page = `<a href="http://link.other.test/">Link</a> <a href="/away/redirect">Redirect</a>
+    <form method="post" action="/away/form"><button>Form</button></form>
+    <button onclick="location = 'http://script.other.test/'">Script</button>
+    <a href="http://tab.other.test/" target="_blank">Tab</a>
+    <button onclick="window.open('/away/popup')">Popup</button>`;
+  const shop = createServer(({ url }, response) => {
+    const way = /^\/away\/(\w+)/.exec(url)?.[1];
+    if (way) response.writeHead(302, { Location: `http://${way}.other.test/` }).end();
+    else response.setHeader('Content-Type', 'text/html').end(page);
+  });
+  const url = `http://shop.test:${(await listen(t, shop)).port}`;
+  const allowedHosts = { version: 1, hosts: ['shop.test'] };
+  const browser = await gateway.lease(t, await gateway.hosting.store(), { allowedHosts });
+  const agent = agentAt(browser, 'first');
+  const { call, fail } = await agent.connect(t);
+  async function isRefused(way, tool, input) {
+    const host = `${way}.other.test`;
+    assert.match(await fail(tool, input), new RegExp(`${host} is not among this login's allowed hosts`));
+    assert.deepEqual(agent.log.at(-1), { tool, host, path: '/', status: null, outcome: 'refused' });
+  }
+
+  await isRefused('typed', 'open', { url: 'http://typed.other.test/' });
+  await isRefused('opened', 'open', { url: `${url}/away/opened` });
+  const ways = ['Link', 'Redirect', 'Form', 'Script', 'Tab', 'Popup'];
+  for (const way of ways) {
+    await isRefused(way.toLowerCase(), 'click', { ref: refOf(await call('open', { url }), `"${way}"`) });
+  }
+  await call('tabs', { select: 2 });
+  await isRefused('tab', 'read');
+
+  // The gateway itself counts a host that the sandbox refuses without a connection.
+  await browser.close();
+  const expected = ['opened', ...ways].map((way) => `${way.toLowerCase()}.other.test`);
+  assert.deepEqual(browser.reported('refused'), expected);
 });

@@ -2,9 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isPublic, policyOf } from '../js/dist/worker/addresses.js';
 import { AllowedHosts } from '../js/dist/worker/allowed-hosts.js';
-import { Contacts } from '../js/dist/worker/contacts.js';
+import { HostReports } from '../js/dist/worker/host-reports.js';
 import { routeOf } from '../js/dist/worker/store.js';
 
 const to = (address, port = 443, host = 'shop.example') => ({ host, address, port });
@@ -44,6 +45,7 @@ test('the store proxy passes only routes of the leased login', () => {
   for (const rest of [
     'workers/lease', 'sessions', 'sessions/other', 'sessions/@other', 'sessions/own/keys', 'sessions/own/connect',
     'sessions/own/lock/..', 'sessions/own/lock/%2e%2e', 'sessions/own/lock/a\\..\\..', 'sessions/own/../other',
+    'sessions/own/hosts', 'sessions/@NAME/hosts', 'sessions/own/fetch', 'sessions/own/mcp',
   ]) assert.equal(route(rest), undefined, rest);
 });
 
@@ -60,11 +62,50 @@ test('allowed hosts match whole names, and only a later list replaces them', () 
   assert.ok(list.update({ version: 4, hosts: null }) && list.allows('any.example'));
 });
 
-test('a flood of hosts displaces neither the earlier ones nor those of the other kind', () => {
-  const contacts = new Contacts();
-  for (let index = 0; index < 300; index++) contacts.note(`${index}.example`, 'refused');
-  contacts.note('0.example', 'refused');
-  contacts.note('shop.example', 'contacted');
-  const { contacted, refused, omitted } = contacts.report;
-  assert.deepEqual([contacted.length, refused.length, refused[0].connections, omitted], [1, 256, 2, 44]);
+/** Reports to a lease that gives these statuses in turn, and then 204. `hang` gives none. */
+function scriptedReports(t, ...statuses) {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const sent = [];
+  const reports = new HostReports({
+    send(_, { body, abort }) {
+      sent.push(JSON.parse(body));
+      const status = statuses.shift() ?? 204;
+      if (status !== 'hang') return Promise.resolve({ status });
+      return new Promise((_, reject) => abort.signal.addEventListener('abort', reject));
+    },
+  });
+  async function pass(ms) {
+    t.mock.timers.tick(ms);
+    await nextTurn();
+  }
+  return { reports, sent, pass };
+}
+
+test('each host is reported once, in batches, and a flood displaces none of the other kind', async (t) => {
+  const { reports, sent, pass } = scriptedReports(t);
+  reports.note('0.example', 'refused');
+  await pass(1_999);
+  reports.note('1.example', 'refused');
+  assert.deepEqual(sent, []);
+  await pass(1);
+  assert.deepEqual(sent, [{ contacted: [], refused: ['0.example', '1.example'] }]);
+
+  for (let index = 0; index < 300; index++) reports.note(`${index}.example`, 'refused');
+  reports.note('shop.example', 'contacted');
+  await reports.flush();
+  await pass(2_000);
+  await reports.flush();
+  const [, { contacted, refused }, ...more] = sent;
+  assert.deepEqual([contacted, refused[0], refused.length, more], [['shop.example'], '2.example', 254, []]);
+});
+
+test('the hosts of a failed report are part of the next one, unless the cluster lacks the route', async (t) => {
+  const { reports, sent, pass } = scriptedReports(t, 'hang', 503, 404);
+  for (const host of ['a', 'b', 'c', 'd']) {
+    reports.note(host, 'refused');
+    const flushed = reports.flush();
+    await pass(3_000);
+    await flushed;
+  }
+  assert.deepEqual(sent.map(({ refused }) => refused.join('')), ['a', 'ab', 'abc', 'd']);
 });

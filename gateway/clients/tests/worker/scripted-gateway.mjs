@@ -7,8 +7,8 @@ import { readFileSync } from 'node:fs';
 import http from 'node:http';
 import http2 from 'node:http2';
 import { join } from 'node:path';
-import { pipeline } from 'node:stream';
-import { text } from 'node:stream/consumers';
+import { PassThrough, pipeline } from 'node:stream';
+import { json, text } from 'node:stream/consumers';
 import { clearInterval, setInterval } from 'node:timers';
 import { WebSocketServer, createWebSocketStream } from '../../js/node_modules/ws/wrapper.mjs';
 import { ScriptedWorker } from '../hosted/scripted-worker.mjs';
@@ -39,7 +39,16 @@ export async function startScriptedGateway({ args, env } = {}) {
     return { status: response.statusCode, headers: response.headers, text: content, json: JSON.parse(content || '{}') };
   }
 
+  /** The worker's reports of hosts. Unlike the cluster's list, they also have the hosts that are allowed. */
+  const reports = [];
+  async function noteReport(request) {
+    const session = /^\/api\/v2\/sessions\/([^/]+)\/hosts$/.exec(request.url)?.[1];
+    if (!session) return;
+    reports.push({ session, ...(await json(request.pipe(new PassThrough()))) });
+  }
+
   const server = http.createServer((request, response) => {
+    noteReport(request).catch(ignore);
     const passed = http.request(node + request.url, { method: request.method, headers: request.headers }, (reply) => {
       // `pipeline` throws if the worker has closed its connection meanwhile.
       if (response.destroyed) return void reply.destroy();
@@ -60,15 +69,16 @@ export async function startScriptedGateway({ args, env } = {}) {
   const endpoint = `http://127.0.0.1:${server.address().port}`;
   const worker = await hosting.addWorker({ args, env: { ...env, PSP_ENDPOINT: endpoint } });
 
-  /** Starts a browser for a login. `offer` repeats its offer, with other fields. */
+  /** Starts a browser for a login. `offer` repeats its offer, with other fields. `reported` lists hosts. */
   async function lease(t, name, fields) {
     const id = leaseOf(await hosting.call('POST', `sessions/@${name}/connect`, {}));
     const { token, session, purpose } = scripted.leases.get(id);
     const below = (line, ...rest) => send(line.replace(' ', ` /browsers/${id}`), ...rest);
     const offer = (more) => below('PUT ', { token, session, purpose, ...more });
     const close = () => below('DELETE /groups/0000000000000000');
+    const reported = (kind) => reports.filter((it) => it.session === session).flatMap((it) => it[kind]);
     t.after(close);
-    return { send: below, offer, close, admitted: await offer(fields) };
+    return { send: below, offer, close, reported, admitted: await offer(fields) };
   }
 
   async function stop() {

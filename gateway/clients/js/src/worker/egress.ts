@@ -7,7 +7,6 @@ import { openTunnel, proxyFor } from '../proxies.js';
 import { ignore } from '../tabs.js';
 import { type Policy, SMTP_PORT } from './addresses.js';
 import type { AllowedHosts } from './allowed-hosts.js';
-import type { Contacts } from './contacts.js';
 import { splice } from './http.js';
 import { type Dial, type Endpoint, type LoginProxy, authorityOf } from './login-proxy.js';
 import type { Resolve } from './names.js';
@@ -75,7 +74,8 @@ export interface EgressRules {
   /** With it, no connection goes to a site directly, and the worker resolves no site's name. */
   proxy?: LoginProxy;
   allowedHosts: AllowedHosts;
-  contacts: Contacts;
+  /** Called for each connection, with the verdict of `allowedHosts`. */
+  onHost: (host: string, isAllowed: boolean) => void;
   /** Called when the worker's own rules refuse an address. */
   onRefusal: (destination: string) => void;
 }
@@ -111,7 +111,7 @@ export class Egress {
       const endpoint = parseRequest(await nextMessage(client, closed.signal));
       // The list comes before the lookup, because a name alone can carry data to a DNS server.
       const isAllowed = this.rules.allowedHosts.allows(endpoint.host);
-      this.rules.contacts.note(endpoint.host, isAllowed ? 'contacted' : 'refused');
+      this.rules.onHost(endpoint.host, isAllowed);
       if (isAllowed && !client.destroyed) this.#hosts.set(client, endpoint.host);
       const site = isAllowed && (await this.#open(endpoint, closed.signal));
       if (!site) {

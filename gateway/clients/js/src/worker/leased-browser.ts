@@ -8,9 +8,9 @@ import { identityOf } from '../identity.js';
 import type { Identity } from '../types.js';
 import { AllowedHosts, type HostList } from './allowed-hosts.js';
 import type { Cluster } from './cluster.js';
-import { Contacts } from './contacts.js';
 import { Egress } from './egress.js';
 import { ask, passOn } from './forward.js';
+import { HostReports } from './host-reports.js';
 import { type Call, HttpError, readJson } from './http.js';
 import { type Grant, Lease } from './lease.js';
 import type { Dial, LoginProxy } from './login-proxy.js';
@@ -49,7 +49,6 @@ export class LeasedBrowser {
   readonly ended: Promise<void>;
   /** Resolves when the browser is ready or has ended. */
   readonly started: Promise<void>;
-  readonly contacts = new Contacts();
   groups: string[] = [];
   /** That of an agents' browser, once it is ready. */
   identity?: Identity;
@@ -59,6 +58,7 @@ export class LeasedBrowser {
   readonly #timers: NodeJS.Timeout[] = [];
   readonly #logged = new Set<string>();
   readonly #allowedHosts = new AllowedHosts();
+  readonly #hostReports: HostReports;
   #egress?: Egress;
   /** For the agent that closes the last group. */
   #warnings: string[] = [];
@@ -71,6 +71,7 @@ export class LeasedBrowser {
     const { purpose, options } = order;
     const password = randomUUID();
     this.lease = new Lease(shared.cluster, order, (reason, text) => this.end(reason, text));
+    this.#hostReports = new HostReports(this.lease);
     const store = storeProxy(this.lease, password);
     sandbox.handlers.store = (socket) => store.emit('connection', socket);
     sandbox.onNotice = (notice) => this.#take(notice);
@@ -174,8 +175,13 @@ export class LeasedBrowser {
       counters.egressRefused++;
       this.#logOnce(`refused a connection to ${destination}. --allow admits a private address.`);
     };
-    const { proxy, contacts } = this;
-    const egress = (this.#egress = new Egress({ dial, proxy, allowedHosts: this.#allowedHosts, contacts, onRefusal }));
+    const onHost = (host: string, isAllowed: boolean) => {
+      if (!isAllowed) this.#hostReports.note(host, 'refused');
+      // A misled agent must not add to what the console proposes.
+      else if (this.order.purpose === 'login') this.#hostReports.note(host, 'contacted');
+    };
+    const egress = new Egress({ dial, proxy: this.proxy, allowedHosts: this.#allowedHosts, onHost, onRefusal });
+    this.#egress = egress;
     this.sandbox.handlers.egress = (socket) => void egress.serve(socket);
     this.lease.startMeter();
     counters.starts.ok++;
@@ -193,6 +199,8 @@ export class LeasedBrowser {
     this.#log(`ended (${reason}). ${text}${failure && failure !== text ? ` ${failure}` : ''}`);
     const hasLostWork = failure !== undefined && this.#isReady && reason !== 'deleted';
     const cause = isOverLimit ? 'memory' : 'crash';
+    this.lease.stopMeter();
+    await this.#hostReports.flush();
     await this.lease.release(hasLostWork ? cause : undefined);
   }
 

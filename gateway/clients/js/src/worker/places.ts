@@ -1,7 +1,6 @@
 // The worker's places for browsers, and the routes by which gateways fill and use them.
 
 import { hostListOf } from './allowed-hosts.js';
-import type { Contacts } from './contacts.js';
 import { type Call, HttpError, readJson } from './http.js';
 import type { Installation } from './installation.js';
 import { LeasedBrowser, type Shared } from './leased-browser.js';
@@ -13,8 +12,6 @@ import type { Spares } from './spares.js';
 /** Longer than a lease's token lasts, so a delayed request cannot start a second browser for a login. */
 const REMEMBER_MS = 600_000;
 const MAX_REMEMBERED = 100_000;
-/** The ended browsers whose hosts a gateway can still fetch. */
-const MAX_ENDED_CONTACTS = 256;
 /** An older worker ignores these parts of an offer, and lacks these fields. */
 const FEATURES = { proxies: true, allowedHosts: true };
 
@@ -23,7 +20,6 @@ export class Places {
   readonly #browsers = new Map<string, LeasedBrowser>();
   /** The leases that have ended or were refused, the oldest first. */
   readonly #gone = new Map<string, { status: number; message: string; at: number }>();
-  readonly #endedContacts = new Map<string, Contacts>();
   #isDraining = false;
 
   constructor(
@@ -44,8 +40,6 @@ export class Places {
     if (!id) throw new HttpError(404, 'The worker has no such route.');
     if (!path && method === 'PUT') return this.#admit(id, await readJson(call.request));
     const browser = this.#browsers.get(id);
-    const contacts = browser?.contacts ?? this.#endedContacts.get(id);
-    if (contacts && path === '/hosts') return contacts.report;
     if (browser) return path ? browser.handle(path, call) : { groups: browser.groups };
     const { status = 404, message = 'The browser has ended.' } = this.#gone.get(id) ?? {};
     throw new HttpError(path ? status : 404, message);
@@ -98,8 +92,6 @@ export class Places {
     void browser.ended.then(() => {
       this.#browsers.delete(id);
       this.#remember(id, browser.refusal);
-      const [oldest = ''] = this.#endedContacts.set(id, browser.contacts).keys();
-      if (this.#endedContacts.size > MAX_ENDED_CONTACTS) this.#endedContacts.delete(oldest);
     });
     return FEATURES;
   }

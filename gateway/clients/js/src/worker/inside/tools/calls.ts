@@ -66,8 +66,15 @@ export function checkedUrl(address: string): URL {
   if (originOf(address).length === 0) {
     throw new CallError('invalid_request', 'The URL is invalid: it must begin with http:// or https://.');
   }
-  const url = new URL(address);
-  if (allowedHosts.allows(url.hostname)) return url;
-  const advice = 'An owner or member can allow it in the console.';
-  throw new CallError('host_not_allowed', `${url.hostname} is not among this login's allowed hosts. ${advice}`);
+  const refusal = refusalOf(address);
+  if (refusal) throw new CallError('host_not_allowed', refusal);
+  return new URL(address);
+}
+
+/** Says why, if the login's allowed hosts exclude a web address. */
+export function refusalOf(address: string): string | undefined {
+  if (originOf(address).length === 0) return undefined;
+  const { hostname } = new URL(address);
+  if (allowedHosts.allows(hostname)) return undefined;
+  return `${hostname} is not among this login's allowed hosts. An owner or member can allow it in the console.`;
 }

@@ -8,10 +8,10 @@ import { Queue } from '../../../sharing/queue.js';
 import { ask, ignore, originOf } from '../../../tabs.js';
 import type { Activity } from '../../activity.js';
 import { EMPTY_PAGE } from '../options.js';
-import { CallError, type Trace, activityOf, checkedUrl } from './calls.js';
+import { CallError, type Trace, activityOf, checkedUrl, refusalOf } from './calls.js';
 import type { ToolCall } from './catalog.js';
 import type { SecretWatch } from './secret-watch.js';
-import type { Tabs } from './tabs.js';
+import { ERROR_PAGE, type Tabs } from './tabs.js';
 
 /** The official clients give up after 60 s. */
 const CALL_LIMIT_MS = 50_000;
@@ -21,7 +21,6 @@ const ACTION = { timeout: 10_000 };
 const SETTLE_MS = { reaction: 300, load: 3_000 };
 const MAX_RESULT_CHARACTERS = 40_000;
 const MAX_PAGE_CHARACTERS = 4 * 2 ** 20;
-const ERROR_PAGE = /^chrome-error:/;
 /** A frame's text, including what it hides from the accessibility tree. */
 const READ_TEXT = `[document.documentElement.innerText ?? document.documentElement.textContent,
   ...[...document.querySelectorAll('input:not([type=hidden]), textarea')].map((field) => field.value)].join('\\n')`;
@@ -75,7 +74,8 @@ export class PageTools {
     try {
       if (call.tool !== 'open') this.#checkAddress(page);
       if (call.tool === 'screenshot') return { text: page.url(), picture: await this.#screenshot(page) };
-      if (call.tool !== 'read') await this.#act(page, call);
+      if (call.tool === 'open') await this.#act(page, call);
+      else if (call.tool !== 'read') this.#checkPopups(await tabs.popupsOf(() => this.#act(page, call)), trace);
       return { text: await this.#describe(page) };
     } catch (error) {
       // Chromium reports a refused redirect only as a failed connection.
@@ -84,7 +84,7 @@ export class PageTools {
     } finally {
       const visit = tabs.visitOf(page);
       trace.url ??= ERROR_PAGE.test(page.url()) ? visit.url : page.url();
-      trace.status = visit.status;
+      trace.status = refusalOf(trace.url ?? '') ? undefined : visit.status;
       tabs.confirms = false;
     }
   }
@@ -125,6 +125,17 @@ export class PageTools {
     const { url: failed } = this.tabs.visitOf(page);
     if (failed) checkedUrl(failed);
     throw new Error('The page has failed to load. Call `open` to try again.');
+  }
+
+  /** Otherwise the agent would find only an empty tab. */
+  #checkPopups(popups: Page[], trace: Trace): void {
+    for (const popup of popups) {
+      const { url = '' } = this.tabs.visitOf(popup);
+      const refusal = refusalOf(url);
+      if (!refusal) continue;
+      trace.url = url;
+      throw new CallError('host_not_allowed', `The action has succeeded and opened a new tab, but ${refusal}`);
+    }
   }
 
   async #describe(page: Page): Promise<string> {

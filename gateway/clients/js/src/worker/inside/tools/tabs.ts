@@ -1,17 +1,32 @@
 // The tabs in which one key's page tools work. They are those of its group, so it sees no other key's.
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Dialog, Page, Request } from 'playwright-core';
-import { ignore } from '../../../tabs.js';
+import { bounded, ignore } from '../../../tabs.js';
 import type { Group } from '../group.js';
 import { CallError } from './calls.js';
 
 const MAX_TABS = 8;
 const MAX_DIALOGS = 5;
+/** Playwright lists a popup only when its first navigation has ended. */
+const POPUP_WAIT_MS = 3_000;
+const POLL_MS = 20;
+/** The address of a tab whose navigation has failed. */
+export const ERROR_PAGE = /^chrome-error:/;
 
 /** The latest navigation of a tab. */
 interface Visit {
-  request: Request;
+  url?: string;
+  request?: Request;
   status?: number;
+}
+
+/** The address in whose place a tab shows an error page. */
+async function unreachableUrlOf(page: Page): Promise<string | undefined> {
+  const session = await page.context().newCDPSession(page);
+  const { frameTree } = await session.send('Page.getFrameTree');
+  session.detach().catch(ignore);
+  return frameTree.frame.unreachableUrl;
 }
 
 /** Numbers a group's tabs, and keeps dialogs from blocking them. */
@@ -36,7 +51,24 @@ export class Tabs {
     const pages = await this.group.pages();
     for (const page of this.known) if (page.isClosed()) this.#numbers.delete(page);
     for (const page of pages) this.#adopt(page);
+    // A popup's first request comes before its listeners.
+    for (const page of pages.filter((it) => ERROR_PAGE.test(it.url()) && !this.#visits.has(it))) {
+      const url = await bounded(unreachableUrlOf(page)).catch(ignore);
+      if (!this.#visits.has(page)) this.#visits.set(page, { url });
+    }
     return this.#numbers;
+  }
+
+  /** Runs an action, and returns the tabs that pages have opened meanwhile. */
+  async popupsOf(action: () => Promise<void>): Promise<Page[]> {
+    const earlierPages = this.known;
+    const earlierTargets = new Set(this.group.tabs);
+    await action();
+    for (const end = performance.now() + POPUP_WAIT_MS; ; await sleep(POLL_MS)) {
+      const popups = [...(await this.list()).keys()].filter((page) => !earlierPages.includes(page));
+      const targets = [...this.group.tabs].filter((target) => !earlierTargets.has(target));
+      if (popups.length >= targets.length || performance.now() > end) return popups;
+    }
   }
 
   /** The tab on which tools act. If that has closed, it is the newest other one, or a new one. */
@@ -68,7 +100,7 @@ export class Tabs {
   /** Where a tab has last navigated to, also if that has failed. */
   visitOf(page: Page): { url?: string; status?: number } {
     const visit = this.#visits.get(page);
-    return { url: visit?.request.url(), status: visit?.status };
+    return { url: visit?.url, status: visit?.status };
   }
 
   /** Describes the dialogs since the last call. */
@@ -88,7 +120,8 @@ export class Tabs {
     page.on('popup', (popup) => this.#adopt(popup));
     page.on('dialog', (dialog) => this.#closeDialog(dialog));
     page.on('request', (request) => {
-      if (request.isNavigationRequest() && request.frame() === page.mainFrame()) this.#visits.set(page, { request });
+      const isVisit = request.isNavigationRequest() && request.frame() === page.mainFrame();
+      if (isVisit) this.#visits.set(page, { url: request.url(), request });
     });
     page.on('response', (response) => {
       const visit = this.#visits.get(page);
