@@ -128,11 +128,13 @@ test-apps: ## Agents that share a login on real applications, with both packages
 	@PSPD=$(TESTED) .ci/apps
 	@PSPD=$(TESTED) .ci/apps chrome
 
-test-health: ## Health checks and hosted browsers on those applications (ONLY chooses)
-	@.ci/setup $(if $(PSPD),,build) worker packages
+test-health: ## Health checks, hosted browsers, page tools and fetch on those applications (ONLY chooses)
+	@.ci/setup $(if $(PSPD),,build) worker packages curl
 	$(BUILD_TESTED)
 	@PSPD=$(TESTED) .ci/apps health
 	@PSPD=$(TESTED) .ci/apps hosted
+	@PSPD=$(TESTED) .ci/apps mcp
+	@PSPD=$(TESTED) .ci/apps fetch
 
 test-deploy: ## The Helm chart, alerts, dashboards, operator guides, these scripts, and the code's documentation
 	$(SETUP_SUITES)

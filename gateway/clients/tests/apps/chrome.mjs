@@ -10,11 +10,10 @@ import { startOwnChrome } from '../program/own-chrome.mjs';
 import { startCluster } from '../support/cluster.mjs';
 import { startPages } from '../support/pages.mjs';
 import { Agent, PACKAGES } from './support/agents.mjs';
-import { chosen, chosenApps, faultsOfCounts, remarksOf } from './support/harness.mjs';
+import { SINGLE_SIGN_ON, chosen, chosenApps, faultsOfCounts, remarksOf, withEndings } from './support/harness.mjs';
 import { Site } from './support/site.mjs';
 import { emptyResult, logIn, work } from './support/steps.mjs';
 
-const SINGLE_SIGN_ON = ['auth0', 'encrypted', 'express-oidc', 'oauth2-proxy', 'oidc-timer'];
 const PROGRAMS = { js: PROGRAM, python: ['python3', '-m', 'psp_edge'] };
 /** The host of the identity provider. The applications are at localhost. */
 const PROVIDER = '127.0.0.1';
@@ -24,16 +23,6 @@ const WORK_LIFETIMES = 3.5;
 /** What a reload, a script or a navigation would change in a tab. */
 const SNAPSHOT = `[location.href, history.length, performance.timeOrigin, document.querySelector('textarea').value,
   document.cookie, JSON.stringify([localStorage, sessionStorage]), Object.getOwnPropertyNames(window).sort()]`;
-
-/** Runs `use` with the part of a test's context that the helpers need. */
-async function withEndings(use) {
-  const endings = [];
-  try {
-    return await use({ after: (end) => endings.push(end), diagnostic: console.log });
-  } finally {
-    for (const end of endings) await end();
-  }
-}
 
 /** Opens a tab of another site, with a text that the person has not sent yet. */
 async function openDraft(t, context) {

@@ -3,13 +3,13 @@
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { chromium } from 'playwright';
 import { LOCAL_SITES, startService } from '../hosted/service.mjs';
 import { makeCertificates } from '../support/network.mjs';
 import { startWorker } from '../support/worker.mjs';
 import { chosenApps, countIn, faultsOfCounts } from './support/harness.mjs';
+import { saveLogin } from './support/hosting.mjs';
 import { Site } from './support/site.mjs';
-import { emptyResult, logIn, work } from './support/steps.mjs';
+import { emptyResult, work } from './support/steps.mjs';
 import { TOOLS } from './support/tools.mjs';
 
 /** One with a token in storage, and one with a `Secure` cookie. */
@@ -17,17 +17,6 @@ const OVER_HTTPS = ['auth0', 'express-oidc'];
 /** Each tool's pause after a write, in lifetimes. */
 const PAUSES = [0.08, 0.15, 0];
 const WORK_LIFETIMES = 3.5;
-
-async function saveLogin(tenant, job) {
-  const browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
-  try {
-    const context = await browser.newContext({ ignoreHTTPSErrors: true });
-    await logIn(await context.newPage(), job);
-    await tenant.psp.save(job.name, context);
-  } finally {
-    await browser.close();
-  }
-}
 
 /** Connects the tools, lets them work at the same time, and ends their browser. */
 async function runTools(service, tenant, tools, job) {

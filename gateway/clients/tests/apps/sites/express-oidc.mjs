@@ -30,7 +30,7 @@ async function start(site) {
   const { default: { auth } } = await importFrom('oidc', 'express-openid-connect');
   const server = await site.serve();
   const client = { client_secret: randomUUID(), redirect_uris: [`${site.url}/callback`] };
-  const provider = await startProvider(site, { accessSeconds: lifetime, client });
+  const provider = await startProvider(site, { accessSeconds: site.accessSeconds ?? lifetime, client });
   const app = express();
   app.use(auth({
     authRequired: false,

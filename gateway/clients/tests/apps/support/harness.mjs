@@ -31,6 +31,9 @@ const APPS = readdirSync(new URL('../sites', import.meta.url))
   .filter((file) => file.endsWith('.mjs'))
   .map((file) => file.slice(0, -'.mjs'.length));
 
+/** The portable applications whose provider keeps a session. */
+export const SINGLE_SIGN_ON = ['auth0', 'encrypted', 'express-oidc', 'oauth2-proxy', 'oidc-timer'];
+
 async function loadApp(name) {
   const { default: app } = await import(`../sites/${name}.mjs`);
   const defaults = { rotates: true, isPortable: true, endsSessions: true, slides: true };
@@ -120,5 +123,15 @@ export async function forEachApp({ defaults, agentCount, isParallel = false }, t
   } finally {
     await Promise.all([...teams.values()].flat().map((agent) => agent.stop()));
     await cluster.stop();
+  }
+}
+
+/** Runs `use` with the part of a test's context that the helpers need. */
+export async function withEndings(use) {
+  const endings = [];
+  try {
+    return await use({ after: (end) => endings.push(end), diagnostic: console.log });
+  } finally {
+    for (const end of endings) await end();
   }
 }

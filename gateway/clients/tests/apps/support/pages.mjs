@@ -1,5 +1,5 @@
 // The page of the applications that are only a library, and the steps that agents take on it.
-/* global document, window, FormData */
+/* global document, location, window, FormData */
 
 import { createReadStream, existsSync } from 'node:fs';
 import { installed } from './install.mjs';
@@ -53,6 +53,25 @@ function main(connecting) {
   };
 }
 
+/** Runs in the page. Only `/?new` has this form, which writes the note `FOLDER-TITLE`. */
+async function addNoteForm() {
+  if (location.search !== '?new') return;
+  const result = await window.app.loaded;
+  const form = document.body.appendChild(document.createElement('form'));
+  if (result !== true) return form.append(`Failed: ${result}`);
+  form.innerHTML = `<label>Title <input name="title" required></label>
+    <label>Folder <select name="folder"><option>home<option>work</select></label>
+    <button>Save</button> <output></output>`;
+  form.onsubmit = async (event) => {
+    event.preventDefault();
+    const { folder, title } = Object.fromEntries(new FormData(form));
+    const written = await window.app.write(`${folder}-${title}`);
+    // The agent goes on to another page when it sees the result.
+    await window.app.leave();
+    form.querySelector('output').value = written === true ? `Saved ${title}` : `Failed: ${written}`;
+  };
+}
+
 /**
  * The HTML of a page. The async function `connect` runs in it, so it can use only its argument, `settings`. It returns
  * `logIn({ username, password })`, `read()` and `write(id)`, of which the last two return a `Response`, and may
@@ -62,7 +81,7 @@ export function pageOf(connect, settings = {}, scripts = []) {
   return `<!doctype html><meta charset="utf-8"><title>Notes</title>
     ${scripts.map((script) => `<script src="/lib/${script}"></script>`).join('')}
     <body><h1>Notes</h1><form hidden>${FORM}</form>
-    <script>(${main})((${connect})(${JSON.stringify(settings)}))</script>`;
+    <script>(${main})((${connect})(${JSON.stringify(settings)})); (${addNoteForm})()</script>`;
 }
 
 /** The steps on such a page, if its own form logs in. */

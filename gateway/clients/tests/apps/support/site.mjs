@@ -31,6 +31,8 @@ export class Site {
   isPublic = false;
   /** Set by `chrome.mjs`: the provider asks a browser with a session for no password, even if it needs consent. */
   remembersUser = false;
+  /** Set by `fetch.mjs`, for `express-oidc`: the seconds for which an access token lasts. */
+  accessSeconds;
   /** A function that responds to a request in place of the application, and returns whether it has. */
   gate;
   /** Set by the application: ends all its sessions, as an administrator would. */
