@@ -48,10 +48,14 @@ pub enum Permission {
     Delete,
     /// To manage the tenant: its keys, its members, its spending cap.
     Manage,
-    /// To read usage and invoices. Every role has it.
+    /// To read usage and invoices. Every role but `agent` has it.
     ReadCosts,
     /// To pay. Only `billing` and `owner` have it.
     Pay,
+    /// To use page tools and `fetch`. `agent` has it, and the roles that change sessions.
+    Browse,
+    /// To read a login's health. `agent` has it, and the roles that read sessions.
+    ReadHealth,
 }
 
 /// The credential of an authenticated caller. It is enough to look the key up again.
@@ -209,8 +213,11 @@ impl Identity {
     /// [`Code::Forbidden`].
     pub fn permits(&self, access: Permission) -> Result<(), ApiError> {
         let least = match access {
-            Permission::Read => Role::Reader,
-            Permission::Write | Permission::Delete => Role::Member,
+            Permission::Browse | Permission::ReadHealth if self.access.role == Role::Agent => {
+                Role::Agent
+            }
+            Permission::Read | Permission::ReadHealth => Role::Reader,
+            Permission::Write | Permission::Delete | Permission::Browse => Role::Member,
             Permission::ReadCosts => Role::Billing,
             Permission::Pay if self.access.role == Role::Billing => Role::Billing,
             Permission::Pay | Permission::Manage => Role::Owner,

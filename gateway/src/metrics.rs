@@ -181,6 +181,11 @@ fn describe_browsers() {
         "Browsers that the workers of this node run."
     );
     describe_counter!(
+        "psp_browser_calls_unlogged_total",
+        Unit::Count,
+        "Calls of page tools and `fetch` that may be missing from their login's log, because its shard did not take the entry."
+    );
+    describe_counter!(
         "psp_browser_starts_total",
         Unit::Count,
         "New browsers, by result: a worker took it, no worker had room for 30 seconds, or the chosen one refused."
@@ -200,6 +205,7 @@ pub(crate) fn show_workers(workers: u32, places: u32, browsers: u32) {
     for result in ["started", "no_worker", "failed"] {
         counter!("psp_browser_starts_total", "result" => result).increment(0);
     }
+    counter!("psp_browser_calls_unlogged_total").increment(0);
     for result in ["conclusive", "inconclusive"] {
         counter!("psp_browser_checks_total", "result" => result).increment(0);
     }
@@ -207,6 +213,10 @@ pub(crate) fn show_workers(workers: u32, places: u32, browsers: u32) {
 
 pub(crate) fn count_browser_start(result: &'static str) {
     counter!("psp_browser_starts_total", "result" => result).increment(1);
+}
+
+pub(crate) fn count_unlogged_call() {
+    counter!("psp_browser_calls_unlogged_total").increment(1);
 }
 
 pub(crate) fn count_check(is_conclusive: bool) {

@@ -405,20 +405,10 @@ fn catch_panic(
 
 /// Whether a request failed by the cluster's fault.
 fn is_our_fault(outcome: &Result<Response, ApiError>) -> bool {
-    let status = match outcome {
-        Ok(response) => response.status().as_u16(),
-        // The SLA covers the store. A tenant can crash its own browser at will.
-        Err(error)
-            if matches!(
-                error.code(),
-                Code::BrowserUnavailable | Code::BrowserFailed | Code::NoWorker
-            ) =>
-        {
-            return false;
-        }
-        Err(error) => error.code().status(),
-    };
-    status >= 500
+    match outcome {
+        Ok(response) => response.status().is_server_error(),
+        Err(error) => error.is_our_fault(),
+    }
 }
 
 /// Adds the state of the tenant's daily limit to an answer.

@@ -78,6 +78,10 @@ codes! {
     Forbidden 403 "forbidden" "The API key does not permit this"
     /// The session would lack the tag to which the key is limited (`tag`). Keep the tag in `tags`.
     OutOfScope 403 "out_of_scope" "The session would be outside the API key's scope"
+    /// The host is not among the login's allowed hosts. Ask an owner or member to allow it.
+    HostNotAllowed 403 "host_not_allowed" "The host is not among the login's allowed hosts"
+    /// The site's response has a credential of the login that cannot be redacted. The request has had its effect.
+    CredentialShown 403 "credential_shown" "The response is withheld, because it has a credential of the login"
     /// There is no such route. Correct the path.
     RouteNotFound 404 "route_not_found" "No such route"
     /// The session does not exist, was deleted, or is hidden from this key. Stop using the id, or undelete it.
@@ -126,6 +130,8 @@ codes! {
     SpentToken 409 "spent_token" "The rollback would restore a token that a refresh may have spent"
     /// Another person is logging in with this browser. Wait for that, or close the browser.
     BrowserBusy 409 "browser_busy" "Another person is using this browser"
+    /// A key with the role `agent` needs a login with allowed hosts. Ask an owner or member to choose them.
+    HostsRequired 409 "hosts_required" "The login has no allowed hosts"
     /// The session has expired (`expired`). Renew it, or log in again.
     SessionExpired 410 "session_expired" "Session has expired"
     /// The session has another version (`version`) than `If-Match` names. Read, merge, and write again.
@@ -171,6 +177,8 @@ codes! {
     BrowserUnavailable 501 "browser_unavailable" "Browser automation not available"
     /// A hosted browser did not start, crashed or did not respond. It may have saved. Connect again.
     BrowserFailed 502 "browser_failed" "The hosted browser has failed: connect again"
+    /// The site did not respond to `fetch`, or its response is not valid. The request may have had its effect.
+    SiteFailed 502 "site_failed" "The site has not responded"
     /// No worker had a free place for 30 seconds, or the browser's worker does not respond. Wait for `Retry-After`.
     NoWorker 503 "no_worker" "No worker has room for a browser: retry, or ask the operator to start `psp-edge worker`"
     /// The node is cut off, and cannot check keys. Use another node. If all say so, a region of the pinned tenant is away.
@@ -265,6 +273,7 @@ optional_members! {
         /// The request, command or configuration key that removes the cause.
         change_with: String,
         /// With `unauthorized`, for a key that exists: `key_expired`, `key_rotated`, `key_revoked`, `member_removed`,
+        /// `member_demoted`,
         /// `tenant_suspended` or `creator_ended`. With `forbidden`: `no_delete` or `address`.
         reason: String,
         /// With `forbidden`: the key's role, if it is too low.

@@ -7,6 +7,7 @@ pub mod access_log;
 pub mod accounts;
 pub mod activity;
 pub mod admin;
+pub mod agents;
 pub mod backups;
 pub mod browsers;
 pub mod business;

@@ -1,19 +1,12 @@
-//! Checks the proxy that a client gives for a login, and reads the stored one for a worker.
+//! Checks the proxy that a client gives for a login.
 //!
 //! Guarantee: no error repeats a part of the input, which may contain the password.
 
 use api::browsers::ProxyInput;
 use document::sharing::Proxy;
-use interface::{Failure, NoPermit, ShareOp, WriteOp, WriteOptions, WriteRequest};
-use model::format::Format;
-use model::id::SessionKey;
-use model::tagged::Added;
 use serde_json::Value;
-use tokio::time::timeout;
 use url::Url;
 
-use crate::app::App;
-use crate::call::new_request_id;
 use crate::error::{ApiError, Code};
 use crate::query::{PlusSign, decode};
 
@@ -91,27 +84,6 @@ fn credential(field: Option<String>, in_url: &str) -> Result<String, ApiError> {
         ));
     }
     Ok(text)
-}
-
-/// A session's proxy, from its leader. An older copy could send a browser another way.
-pub(crate) async fn stored(app: &App, key: SessionKey) -> Result<Option<Proxy>, ApiError> {
-    if app.tenancy.format() < Format::BROWSER_SETTINGS {
-        return Ok(None);
-    }
-    let time = app.limits.request_timeout;
-    let op = WriteOp::Share(Box::new(ShareOp::Proxy));
-    let request = WriteRequest {
-        options: Added(WriteOptions {
-            wants_report: true,
-            ..WriteOptions::default()
-        }),
-        ..WriteRequest::new(key, new_request_id(), app.clock.now().plus(time), op)
-    };
-    let reply = match timeout(time, app.sessions.write(request, &NoPermit)).await {
-        Ok(Err(Failure::Unknown)) | Err(_) => return Err(Code::Unavailable.into()),
-        Ok(result) => result?,
-    };
-    Ok(reply.report.sharing.ok_or(Code::Internal)?.proxy.0)
 }
 
 #[cfg(test)]

@@ -56,6 +56,11 @@ impl Remote<'_> {
         }
     }
 
+    /// The same, or the client's error.
+    pub(crate) async fn reach(self) -> Result<Pipe, ApiError> {
+        self.pipe().await.ok_or_else(lost_worker)
+    }
+
     /// Begins a request for a path below the browser's.
     pub(crate) fn request(self, method: Method, path: &str) -> Builder {
         Request::builder()
@@ -69,8 +74,7 @@ impl Remote<'_> {
         request: Builder,
         body: &Value,
     ) -> Result<Response<Incoming>, ApiError> {
-        let response = exchange(self.pipe().await.ok_or_else(lost_worker)?, request, body).await?;
-        accepted(response).await
+        send_on(self.reach().await?, request, body).await
     }
 
     /// Streams a body to the browser, and returns its small response. The caller bounds the time.
@@ -82,7 +86,7 @@ impl Remote<'_> {
         let request = request
             .body(body)
             .map_err(|_invalid| Code::InvalidRequest)?;
-        let sent = pipes::send(self.pipe().await.ok_or_else(lost_worker)?, request).await;
+        let sent = pipes::send(self.reach().await?, request).await;
         read(accepted(sent.map_err(|_broken| lost_worker())?).await?).await
     }
 
@@ -95,6 +99,15 @@ impl Remote<'_> {
     ) -> Result<T, ApiError> {
         read(self.send(self.request(method, path), body).await?).await
     }
+}
+
+/// [`Remote::send`] on a connection that the caller has opened.
+pub(crate) async fn send_on(
+    pipe: Pipe,
+    request: Builder,
+    body: &Value,
+) -> Result<Response<Incoming>, ApiError> {
+    accepted(exchange(pipe, request, body).await?).await
 }
 
 async fn accepted(response: Response<Incoming>) -> Result<Response<Incoming>, ApiError> {
@@ -146,7 +159,7 @@ pub(super) async fn exchange(
         .map_err(|_broken| lost_worker())
 }
 
-pub(super) async fn read<T: DeserializeOwned>(response: Response<Incoming>) -> Result<T, ApiError> {
+pub(crate) async fn read<T: DeserializeOwned>(response: Response<Incoming>) -> Result<T, ApiError> {
     let read = timeout(RESPONSE_TIMEOUT, pipes::read_json(response)).await;
     Ok(read.ok().and_then(Result::ok).ok_or(Code::BrowserFailed)?)
 }

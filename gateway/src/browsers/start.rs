@@ -5,22 +5,21 @@
 
 use std::time::Duration;
 
-use document::sharing::Proxy;
 use http::{Method, StatusCode};
 use model::id::{RegionId, SessionKey};
 use model::shard::browsers::{Booking, Lease, Purpose};
 use model::tenant::Residency;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::admission::{has_pool, paying_tenant, store};
-use super::proxy;
 use super::remote::{Remote, SEARCH_PAUSE, exchange, read, refusal};
+use super::settings::Settings;
 use super::tokens::Token;
 use crate::app::App;
 use crate::error::{ApiError, Code};
 use crate::metrics::count_browser_start;
+use crate::workers::Features;
 
 /// How long a request waits for a free place on a worker.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,16 +27,9 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 /// What a worker needs to run a session's browser, beside the lease.
 struct Offer<'a> {
     key: SessionKey,
-    proxy: Option<Proxy>,
+    settings: Settings,
     /// Those of `connect`, or null.
     options: &'a Value,
-}
-
-/// A worker's response to an offer that it has taken.
-#[derive(Deserialize)]
-struct Taken {
-    #[serde(default)]
-    proxies: bool,
 }
 
 /// The session's browser for a purpose. It may still be starting, with the `options` of `connect`.
@@ -51,10 +43,10 @@ pub(crate) async fn browser<'a>(
     let residency = paying_tenant(app, key.tenant)?.residency;
     let (mut id, mut is_retry) = (0, false);
     loop {
-        let (leases, proxy) = tokio::try_join!(running(app, key), proxy::stored(app, key))?;
+        let (leases, settings) = tokio::try_join!(running(app, key), Settings::load(app, key))?;
         let offer = Offer {
             key,
-            proxy,
+            settings,
             options,
         };
         if let Some(lease) = leases.into_iter().find(|lease| lease.purpose == purpose) {
@@ -75,7 +67,8 @@ pub(crate) async fn browser<'a>(
         if std::mem::replace(&mut is_retry, true) {
             sleep(2 * SEARCH_PAUSE).await;
         }
-        if let Some((region, worker)) = choose_worker(app, &offer, &residency).await? {
+        let needed = offer.settings.needs(purpose);
+        if let Some((region, worker)) = choose_worker(app, key, needed, &residency).await? {
             let now = app.clock.now();
             id = rand::random();
             let lease = Lease {
@@ -102,10 +95,10 @@ pub(crate) async fn browser<'a>(
     }
 }
 
-/// Ends those browsers of a session that do not use its proxy. Each saves first.
+/// Brings a session's settings to its running browsers. Those that cannot follow them save and end.
 ///
 /// It may meet a lease before its own gateway has offered it, so it takes the `options` of `connect` too.
-pub(crate) async fn follow_proxy(
+pub(crate) async fn follow_settings(
     app: &App,
     key: SessionKey,
     options: &Value,
@@ -113,10 +106,10 @@ pub(crate) async fn follow_proxy(
     if !has_pool(app).await {
         return Ok(());
     }
-    let (leases, proxy) = tokio::try_join!(running(app, key), proxy::stored(app, key))?;
+    let (leases, settings) = tokio::try_join!(running(app, key), Settings::load(app, key))?;
     let offer = Offer {
         key,
-        proxy,
+        settings,
         options,
     };
     for lease in leases {
@@ -152,27 +145,26 @@ impl Offer<'_> {
         let Some(pipe) = remote.pipe().await else {
             return Ok(false);
         };
-        let proxy = self.proxy.as_ref().map(|proxy| {
-            json!({"server": proxy.server, "username": proxy.username, "password": proxy.password})
-        });
-        let body = json!({
+        let purpose = remote.lease.purpose;
+        let mut body = json!({
             "token": Token::of(self.key.tenant, &remote.lease).seal(remote.app),
             "session": self.key.session.to_string(),
-            "purpose": remote.lease.purpose,
-            "proxy": proxy,
+            "purpose": purpose,
             "options": self.options,
         });
+        self.settings.add_to(&mut body, purpose);
+        let needed = self.settings.needs(purpose);
         let response = exchange(pipe, remote.request(Method::PUT, ""), &body).await?;
         match response.status() {
-            StatusCode::OK if self.proxy.is_none() => Ok(true),
+            StatusCode::OK if Features::default().covers(needed) => Ok(true),
             StatusCode::OK => {
-                let Taken { proxies } = read(response).await?;
-                if !proxies {
-                    // An older worker would go on without the proxy until its next renewal.
+                let follows = read::<Features>(response).await?.covers(needed);
+                if !follows {
+                    // An older worker would go on without the settings until its next renewal.
                     let end = remote.request(Method::DELETE, "/groups/0000000000000000");
                     drop(remote.send(end, &Value::Null).await);
                 }
-                Ok(proxies)
+                Ok(follows)
             }
             StatusCode::UNPROCESSABLE_ENTITY => {
                 release(remote, self.key).await?;
@@ -187,10 +179,10 @@ impl Offer<'_> {
 /// take the next one only if that has no worker at all.
 async fn choose_worker(
     app: &App,
-    offer: &Offer<'_>,
+    key: SessionKey,
+    needed: Features,
     residency: &Residency,
 ) -> Result<Option<(RegionId, u64)>, ApiError> {
-    let key = offer.key;
     let birth = key.session.birth_region();
     let home = app.sessions.successor(birth, key.tenant).unwrap_or(birth);
     let mut regions = app.sessions.regions();
@@ -203,20 +195,26 @@ async fn choose_worker(
             may_get_workers = true;
             continue;
         };
-        if offer.proxy.is_some() {
-            has_old_workers |= survey.workers.iter().any(|(_, status)| !status.proxies);
-            survey.workers.retain(|(_, status)| status.proxies);
-        }
+        let all = survey.workers.len();
+        survey
+            .workers
+            .retain(|(_, status)| status.features.covers(needed));
+        has_old_workers |= survey.workers.len() < all;
         if !survey.workers.is_empty() {
             return Ok(survey.choose().map(|worker| (region, worker)));
         }
         may_get_workers |= survey.has_key;
     }
     if has_old_workers {
-        return Err(ApiError::new(
-            Code::BrowserUnavailable,
-            "The login has a proxy, which the workers are too old to use: ask the operator to upgrade them",
-        ));
+        let setting = if needed.proxies {
+            "a proxy"
+        } else {
+            "allowed hosts"
+        };
+        let text = format!(
+            "The login has {setting}, which the workers are too old to use: ask the operator to upgrade them"
+        );
+        return Err(ApiError::new(Code::BrowserUnavailable, text));
     }
     if !may_get_workers {
         return Err(ApiError::new(

@@ -40,6 +40,7 @@ const OPERATIONS: &[&str] = &[
     "listSites",
     "configureSite",
     "reportHealth",
+    "reportHosts",
     "listAnswers",
     "beginRefresh",
     "storeAnswer",

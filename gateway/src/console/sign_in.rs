@@ -8,7 +8,7 @@ use http::StatusCode;
 use model::date::format_date;
 use model::id::TenantId;
 use model::scope::KeyScope;
-use model::tenant::is_sealed;
+use model::tenant::{Role, is_sealed};
 use model::time::UnixMillis;
 use tokio::time::timeout;
 
@@ -80,6 +80,10 @@ pub(super) async fn check_key(call: &PublicCall, key: &str) -> Result<Option<Ide
             Code::Forbidden,
             "A key for a single session cannot sign in: use a key without `session`",
         ));
+    }
+    if caller.access.role == Role::Agent {
+        let text = "A key with the role `agent` cannot sign in: use a person's key";
+        return Err(ApiError::new(Code::Forbidden, text));
     }
     Ok(Some(caller))
 }

@@ -124,6 +124,15 @@ impl ApiError {
         &self.0.text
     }
 
+    /// Whether it counts against the SLA. That covers the store: a tenant can make its own browser or site fail at will.
+    pub(crate) const fn is_our_fault(&self) -> bool {
+        let is_about_browser = matches!(
+            self.code(),
+            Code::BrowserUnavailable | Code::BrowserFailed | Code::NoWorker | Code::SiteFailed
+        );
+        self.code().status() >= 500 && !is_about_browser
+    }
+
     /// The body, without the request's id.
     pub(crate) fn into_refusal(self) -> Box<Refusal> {
         Box::new(Refusal {

@@ -198,6 +198,10 @@ impl ApiError {
                 "member_removed",
                 "The API key's member was removed from the tenant, which ended the key for good",
             ),
+            KeyEnd::MemberDemoted => {
+                let text = "A key with the role `agent` works only while its member has the role `member` or `owner`";
+                ended("member_demoted", text.to_owned()).changed_by_owner("PUT /api/v2/members")
+            }
             KeyEnd::TenantSuspended => {
                 let text = "The tenant is suspended, so all its API keys are refused. Its sessions are kept. Ask the \
                             operator of the service to end the suspension";
@@ -228,6 +232,11 @@ impl ApiError {
                 details.required_role = Some(required.into());
             })
             .changed_by_owner(CREATE_KEY);
+        if access.role == Role::Agent {
+            return error.with_sentence(
+                "An `agent` can use only a session's routes /mcp, /fetch and GET /health",
+            );
+        }
         if access.member.is_none() {
             return error;
         }
@@ -381,6 +390,7 @@ const fn role_name(role: Role) -> &'static str {
         Role::Member => "member",
         Role::Owner => "owner",
         Role::Billing => "billing",
+        Role::Agent => "agent",
     }
 }
 

@@ -16,6 +16,10 @@ pub(super) const WRITE_SESSIONS: RequiredPermissions =
     RequiredPermissions::Key(Permission::Write, Scope::Sessions);
 pub(super) const WRITE_TENANT: RequiredPermissions =
     RequiredPermissions::Key(Permission::Write, Scope::Tenant);
+pub(super) const BROWSE: RequiredPermissions =
+    RequiredPermissions::Key(Permission::Browse, Scope::Session);
+pub(super) const READ_HEALTH: RequiredPermissions =
+    RequiredPermissions::Key(Permission::ReadHealth, Scope::Session);
 pub(super) const DELETE_SESSION: RequiredPermissions =
     RequiredPermissions::Key(Permission::Delete, Scope::Session);
 pub(super) const DELETE_IN_TENANT: RequiredPermissions =

@@ -7,6 +7,7 @@ use api::accounts::{
     PlanChange, PlanInput, PriceList, SignUpInput, VerifyInput,
 };
 use api::activity::Activity;
+use api::agents::{FetchInput, Fetched, HostReport, Hosts, HostsInput, LoginHealth, PageCalls};
 use api::browsers::{
     Browsers, CaptureInput, Captured, CheckResult, CheckSchedule, ClosedGroup, ConnectInput,
     Connected, Downloads, LeaseReport, LeaseToken, LiveView, LoginBrowser, LoginBrowserInput,
@@ -43,12 +44,15 @@ use http::Method;
 use model::format::Format;
 
 use super::account::{self, payment, plans};
-use super::browsers::{capture, checks, connect, files, people, proxy, running, workers};
+use super::browsers::{
+    allowed_hosts, call_log, capture, checks, connect, fetch, files, mcp, people, proxy, running,
+    workers,
+};
 use super::handler::Handler;
 use super::notation::{
-    DELETE_IN_TENANT, DELETE_SESSION, HOSTED, Kind, MANAGE_TENANT, NO_KEY, PAY, READ_COSTS,
-    READ_SESSION, READ_SESSIONS, READ_TENANT, RELAYED, WRITE_SESSION, WRITE_SESSIONS, WRITE_TENANT,
-    by_id, outcome, plain, public, rows, sharing, socket, worker,
+    BROWSE, DELETE_IN_TENANT, DELETE_SESSION, HOSTED, Kind, MANAGE_TENANT, NO_KEY, PAY, READ_COSTS,
+    READ_HEALTH, READ_SESSION, READ_SESSIONS, READ_TENANT, RELAYED, WRITE_SESSION, WRITE_SESSIONS,
+    WRITE_TENANT, by_id, outcome, plain, public, rows, sharing, socket, worker,
 };
 use super::openapi::parts::{
     AFTER_GENERATION, AFTER_RECORD, ALL_SITES, ANALYTICS_TABLE, AS_OF, BASE, BEFORE_RECORD,
@@ -186,6 +190,9 @@ pub const ROUTES: &[Route] = rows! {
     PATCH "/api/v2/sessions/{id}/sites" WRITE_SESSION Direct sharing!(sites::configure),
         configureSite "Changes a site's refresh patterns, group, check, and rotating and steady cookies.".since(Format::SHARING).coordination(Always)
         .parameters(&[LOCK, TICKET]).body(json::<SiteInput>).answer(200, json::<Sites>, &[SHARING, NAME]);
+    GET "/api/v2/sessions/{id}/health" READ_HEALTH Direct plain!(sites::health),
+        showHealth "Returns the health of a session's sites, and the page on which a person logs in again."
+        .since(Format::SHARING).ok(json::<LoginHealth>);
     POST "/api/v2/sessions/{id}/health" WRITE_SESSION Direct sharing!(sites::report),
         reportHealth "Reports whether a site's login worked.".since(Format::SHARING).coordination(Always)
         .parameters(&[LOCK, TICKET]).body(json::<ReportInput>).answer(200, json::<Sites>, &[SHARING, NAME]);
@@ -221,6 +228,27 @@ pub const ROUTES: &[Route] = rows! {
     DELETE "/api/v2/sessions/{id}/proxy" WRITE_SESSION Direct by_id!(proxy::remove),
         removeProxy "Removes that proxy. The browsers that use it save and end."
         .since(Format::BROWSER_SETTINGS).ok(json::<StoredProxy>).errors(&[502]);
+    GET "/api/v2/sessions/{id}/hosts" READ_SESSION Direct by_id!(allowed_hosts::show),
+        showHosts "Returns the hosts that the session's hosted browsers may reach, with proposed and refused ones.".console(Free)
+        .since(Format::AGENTS).ok(json::<Hosts>);
+    PUT "/api/v2/sessions/{id}/hosts" WRITE_SESSION Direct by_id!(allowed_hosts::set),
+        allowHosts "Replaces the allowed hosts, also in running browsers.".console(Counted)
+        .since(Format::AGENTS).body(json::<HostsInput>).ok(json::<Hosts>).errors(&[502]);
+    DELETE "/api/v2/sessions/{id}/hosts" WRITE_SESSION Direct by_id!(allowed_hosts::remove),
+        removeHostList "Removes the list. Browsers then reach every host, and keys with the role `agent` are refused.".console(Counted)
+        .since(Format::AGENTS).ok(json::<Hosts>).errors(&[502]);
+    POST "/api/v2/sessions/{id}/hosts" WRITE_SESSION Direct by_id!(allowed_hosts::report),
+        reportHosts "Notes hosts that a sign-in has contacted or that were refused. It does not change the list."
+        .since(Format::AGENTS).body(json::<HostReport>).answer(204, nothing, &[]);
+    POST "/api/v2/sessions/{id}/mcp" BROWSE Direct by_id!(mcp::serve),
+        callPageTools "Takes one message of the Model Context Protocol. Its tools use pages in the session's hosted browser."
+        .since(Format::AGENTS).body(object).ok(object).answer(202, nothing, &[]).errors(&[501]);
+    POST "/api/v2/sessions/{id}/fetch" BROWSE Direct by_id!(fetch::fetch),
+        fetchWithLogin "Sends one HTTP request with the session's cookies from its hosted browser, and shares their rotation."
+        .since(Format::AGENTS).body(json::<FetchInput>).ok(json::<Fetched>).errors(HOSTED);
+    GET "/api/v2/sessions/{id}/calls" READ_SESSION Direct by_id!(call_log::list),
+        listCalls "Lists the last calls of the session's page tools and `fetch`.".console(Free)
+        .since(Format::AGENTS).ok(json::<PageCalls>);
     GET "/api/v2/sessions/{id}/check" READ_SESSION Waiting by_id!(checks::show),
         showCheckSchedule "Returns when the cluster checks the session.".console(Free).ok(json::<CheckSchedule>).errors(&[501]);
     PUT "/api/v2/sessions/{id}/check" WRITE_SESSIONS Waiting by_id!(checks::schedule),

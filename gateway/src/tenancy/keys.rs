@@ -71,6 +71,15 @@ pub(crate) async fn make_key(
         let text = format!("The tenant has no member {member:?}: add it first");
         return Err(ApiError::new(Code::InvalidRequest, text));
     }
+    let member = request
+        .member
+        .as_ref()
+        .and_then(|name| of.member_like(name));
+    if request.role == Role::Agent && member.is_some_and(|member| member.role < Role::Member) {
+        return Err(bad(
+            "A key with the role `agent` can belong only to a `member` or an `owner`",
+        ));
+    }
     let session = request.session.map(|text| text.parse::<SessionId>());
     let session = session
         .transpose()
@@ -248,7 +257,8 @@ pub(crate) async fn rotate_key(
         let member = key.member.as_deref();
         !of.has_sealed_members() && !member.is_some_and(is_sealed)
     };
-    let is_gone = |key: &ApiKey| key.id == old && is_open(key) && of.role_of(key).is_none();
+    let has_no_member = |key: &ApiKey| key.member.is_some() && of.member_of(key).is_none();
+    let is_gone = |key: &ApiKey| key.id == old && is_open(key) && has_no_member(key);
     if keys.iter().any(is_gone) {
         let text = "The key's member does not belong to the tenant any more: make another key";
         return Err(ApiError::new(Code::InvalidRequest, text));

@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use pipes::{Broken, Pipe};
 use relay::Relay;
 pub use relay::{NodeLinks, NodeStream};
-pub(crate) use tunnels::{Survey, Tunnels};
+pub(crate) use tunnels::{Features, Survey, Tunnels};
 
 /// How long another node may take to respond. It covers a new connection between continents.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);

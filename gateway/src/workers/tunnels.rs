@@ -28,9 +28,23 @@ pub(crate) struct Status {
     places: u16,
     browsers: u16,
     draining: bool,
-    /// Whether it follows a login's proxy. A worker of release 0.11.0 would ignore one.
-    #[serde(default)]
+    #[serde(flatten)]
+    pub(crate) features: Features,
+}
+
+/// The settings of a login that a worker follows. A worker of release 0.11.0 would ignore them.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Features {
     pub(crate) proxies: bool,
+    pub(crate) allowed_hosts: bool,
+}
+
+impl Features {
+    /// Whether it has all that is needed.
+    pub(crate) const fn covers(self, needed: Self) -> bool {
+        (self.proxies || !needed.proxies) && (self.allowed_hosts || !needed.allowed_hosts)
+    }
 }
 
 /// The workers at some nodes.

@@ -131,7 +131,9 @@ fn route_line(route: &Route) -> String {
                 Permission::Write => "member",
                 Permission::Delete => "member without `noDelete`",
                 Permission::Manage => "owner",
-                Permission::ReadCosts => "any",
+                Permission::ReadCosts => "any but agent",
+                Permission::Browse => "agent or member",
+                Permission::ReadHealth => "agent or reader",
                 Permission::Pay => "billing or owner",
             },
             match scope {

@@ -6,7 +6,7 @@ use std::fmt;
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
-use document::sharing::{Health, Proxy, SiteChange, SiteStatus, StoredAnswer};
+use document::sharing::{Browsing, BrowsingChange, Health, SiteChange, SiteStatus, StoredAnswer};
 use model::id::Version;
 use model::sharing::LockToken;
 use model::tagged::Added;
@@ -59,10 +59,12 @@ pub enum ShareOp {
         /// How long to wait. The request's `not_after` must be later.
         wait: Duration,
     },
-    /// Reads the proxy of the session's hosted browsers. Needs format 17.
-    Proxy,
-    /// Replaces or removes that proxy. Needs format 17.
-    SetProxy(Option<Proxy>),
+    /// Reads the sites, and the settings of the session's hosted browsers. Needs format 17.
+    BrowserSettings,
+    /// The same, with the records of those browsers.
+    Browsing,
+    /// Changes those settings or records. Needs format 17.
+    ChangeBrowsing(BrowsingChange),
 }
 
 impl ShareOp {
@@ -71,7 +73,11 @@ impl ShareOp {
     pub const fn is_read(&self) -> bool {
         matches!(
             self,
-            Self::Inspect { .. } | Self::Answers { .. } | Self::AwaitHealth { .. } | Self::Proxy
+            Self::Inspect { .. }
+                | Self::Answers { .. }
+                | Self::AwaitHealth { .. }
+                | Self::BrowserSettings
+                | Self::Browsing
         )
     }
 
@@ -93,8 +99,8 @@ pub struct SharingReport {
     pub failure: Added<Option<LockFailure>>,
     /// The live lock.
     pub lock: Option<LockStatus>,
-    /// Only for [`ShareOp::Proxy`]. Since format 17.
-    pub proxy: Added<Option<Proxy>>,
+    /// Only for [`ShareOp::BrowserSettings`] and [`ShareOp::Browsing`]. Since format 17.
+    pub browsing: Added<Browsing>,
     /// Whether the session's client encrypts it. Not set for a request that changes the lock, except for a turn.
     pub is_encrypted: bool,
     /// The sites, in the order of their names. Empty for a request that changes the lock, except for a turn.

@@ -29,8 +29,8 @@ use crate::routes::sharing::input::flag;
 
 /// The longest life of a browser.
 const ADDRESS_LIFETIME: Duration = Duration::from_hours(24);
-/// Carries the options of a connection to the stable address.
-const OPTIONS: &str = "psp-options";
+/// Carries the options of a group that has no `connect`.
+pub(super) const OPTIONS: &str = "psp-options";
 const OLD_WORKER: &str = "The worker is too old for `viewport`, `locale`, `timezoneId` and `idleSeconds`, and has ignored them.";
 
 /// A repeated request gets the group of its first try.
@@ -56,7 +56,7 @@ async fn used_session(call: &Call) -> Result<SessionKey, ApiError> {
 }
 
 /// The options for the worker. Without an idle limit of their own, they get the tenant's.
-fn options_of(call: &Call, mut given: ConnectInput) -> Result<Value, ApiError> {
+pub(super) fn options_of(call: &Call, mut given: ConnectInput) -> Result<Value, ApiError> {
     if given.idle_seconds > Some(MAX_IDLE_SECONDS) {
         let text = "idleSeconds is from 1 to 86400, or 0 for no limit";
         return Err(ApiError::new(Code::InvalidRequest, text));

@@ -2,7 +2,7 @@
 
 use api::browsers::StoredProxy;
 use axum::response::Response;
-use document::sharing::Proxy;
+use document::sharing::{BrowsingChange, Proxy};
 use interface::ShareOp;
 use model::id::SessionKey;
 use serde_json::Value;
@@ -25,14 +25,15 @@ pub(super) async fn store(
     proxy: Option<Proxy>,
     options: &Value,
 ) -> Result<(), ApiError> {
-    let reply = carry_out(call, ShareOp::SetProxy(proxy)).await?;
+    let change = BrowsingChange::Proxy(proxy);
+    let reply = carry_out(call, ShareOp::ChangeBrowsing(change)).await?;
     let key = SessionKey::new(call.caller.tenant, reply.session);
-    waiting(call, start::follow_proxy(&call.app, key, options)).await
+    waiting(call, start::follow_settings(&call.app, key, options)).await
 }
 
 pub(crate) async fn show(call: Call) -> Result<Response, ApiError> {
-    let report = report_of(carry_out(&call, ShareOp::Proxy).await?)?;
-    respond(&call, report.proxy.0).await
+    let report = report_of(carry_out(&call, ShareOp::BrowserSettings).await?)?;
+    respond(&call, report.browsing.0.proxy).await
 }
 
 pub(crate) async fn set(mut call: Call) -> Result<Response, ApiError> {

@@ -15,6 +15,7 @@ use crate::browsers::admission::{check_session, has_pool, no_pool, store};
 use crate::browsers::remote::Remote;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
+use crate::limits::PoolPermit;
 use crate::tenancy::parse_json;
 
 /// Largest body of these routes, in bytes.
@@ -165,6 +166,11 @@ pub(super) async fn check_pool(call: &Call) -> Result<(), ApiError> {
 /// The live session in the path, in a cluster with workers.
 pub(super) async fn session(call: &Call) -> Result<SessionKey, ApiError> {
     check_pool(call).await?;
+    live_session(call).await
+}
+
+/// The live session in the path.
+pub(super) async fn live_session(call: &Call) -> Result<SessionKey, ApiError> {
     let key = SessionKey::new(call.caller.tenant, call.session()?);
     wait_released(
         call.permit(),
@@ -191,9 +197,22 @@ pub(super) async fn waiting<T>(
     call: &Call,
     work: impl Future<Output = Result<T, ApiError>>,
 ) -> Result<T, ApiError> {
-    let place = call.app.admission.acquire_lock_wait(call.caller.tenant);
-    let _place = place.ok_or_else(|| ApiError::retry(Code::TenantBusy, Duration::from_secs(1)))?;
+    let _place = take_wait_place(call)?;
     wait_released(call.permit(), Box::pin(work)).await
+}
+
+/// One of the tenant's places for long waits.
+pub(super) fn take_wait_place(call: &Call) -> Result<PoolPermit, ApiError> {
+    let place = call.app.admission.acquire_lock_wait(call.caller.tenant);
+    place.ok_or_else(|| ApiError::retry(Code::TenantBusy, Duration::from_secs(1)))
+}
+
+/// The console's page of a session.
+pub(in crate::routes) fn login_url(call: &Call, session: SessionId) -> Result<String, ApiError> {
+    Ok(format!(
+        "{}/console/logins/{session}",
+        origin(call, "http")?
+    ))
 }
 
 /// The origin that the client has used, for `http` or `ws`. Only that client gets it, so its headers can be believed.

@@ -24,11 +24,11 @@ mod turns;
 use std::time::Duration;
 
 use axum::response::Response;
-use document::sharing::SiteChange;
+use document::sharing::{BrowsingChange, SiteChange};
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use interface::{
-    Failure, LockFailure, NamedWrite, ShareOp, SharingReport, UseKind, WriteOp, WriteOptions,
-    WriteReply, WriteRequest,
+    Failure, LockFailure, NamedWrite, NoPermit, ShareOp, SharingReport, UseKind, WriteOp,
+    WriteOptions, WriteReply, WriteRequest,
 };
 use model::format::Format;
 use model::id::{SessionId, SessionKey};
@@ -103,6 +103,19 @@ pub(super) fn request(
         ..WriteRequest::new(key, new_request_id(), not_after, op)
     };
     (request, time + RESULT_GRACE)
+}
+
+/// Changes what a session keeps for its hosted browsers. No header of the caller's request can make it fail.
+pub(super) async fn change_browsing(
+    app: &App,
+    caller: &Identity,
+    session: SessionId,
+    change: BrowsingChange,
+) -> Result<WriteReply, Failure> {
+    let op = ShareOp::ChangeBrowsing(change);
+    let (request, time) = request(app, caller, session, op, Duration::ZERO);
+    let result = timeout(time, app.sessions.write(request, &NoPermit)).await;
+    result.unwrap_or(Err(Failure::Unknown))
 }
 
 /// Carries out an operation on the session in the path.

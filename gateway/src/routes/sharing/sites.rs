@@ -2,6 +2,7 @@
 //!
 //! Each route answers with the sites. None makes a version.
 
+use api::agents::{LoginHealth, LoginSiteHealth};
 use api::sharing::{
     AnswerHeader, AnswerInput, RefreshAnswer, RefreshInput, ReportInput, ReportedStatus, Site,
     SiteInput, Sites, StoredAnswer,
@@ -19,6 +20,7 @@ use super::{carry_out, hosts, input, locks, report_of};
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::respond::Answer;
+use crate::routes::browsers::target::login_url;
 
 pub(in crate::routes) async fn show(call: Call) -> Result<Response, ApiError> {
     let parse = |text: &str| input::version(text, "version", Code::InvalidQuery);
@@ -32,6 +34,26 @@ pub(in crate::routes) async fn show(call: Call) -> Result<Response, ApiError> {
         return Err(Code::BaseTooOld.into());
     }
     Answer::ok(&shown(reply, None)?).send(&call).await
+}
+
+/// An agent's key gets this, so it has no check, evidence or lock holder: those can quote the site.
+pub(in crate::routes) async fn health(call: Call) -> Result<Response, ApiError> {
+    let reply = carry_out(&call, ShareOp::Inspect { as_of: None }).await?;
+    let login_url = login_url(&call, reply.session)?;
+    let sites = report_of(reply)?.sites.into_iter().map(shown_site);
+    let sites = sites.map(|(name, site)| {
+        let health = LoginSiteHealth {
+            health: site.health,
+            reason: site.reason,
+            ends: site.ends,
+        };
+        (name, health)
+    });
+    let health = LoginHealth {
+        sites: sites.collect(),
+        login_url,
+    };
+    Answer::ok(&health).send(&call).await
 }
 
 pub(in crate::routes) async fn configure(mut call: Call) -> Result<Response, ApiError> {

@@ -42,6 +42,7 @@ PUT /api/v2/sessions/{id}/lock write session
 DELETE /api/v2/sessions/{id}/lock write session
 GET /api/v2/sessions/{id}/sites read session
 PATCH /api/v2/sessions/{id}/sites write session
+GET /api/v2/sessions/{id}/health health session
 POST /api/v2/sessions/{id}/health write session
 GET /api/v2/sessions/{id}/refresh read session
 POST /api/v2/sessions/{id}/refresh write session
@@ -54,6 +55,13 @@ POST /api/v2/sessions/{id}/login-browser write session
 GET /api/v2/sessions/{id}/proxy read session
 PUT /api/v2/sessions/{id}/proxy write session
 DELETE /api/v2/sessions/{id}/proxy write session
+GET /api/v2/sessions/{id}/hosts read session
+PUT /api/v2/sessions/{id}/hosts write session
+DELETE /api/v2/sessions/{id}/hosts write session
+POST /api/v2/sessions/{id}/hosts write session
+POST /api/v2/sessions/{id}/mcp browse session
+POST /api/v2/sessions/{id}/fetch browse session
+GET /api/v2/sessions/{id}/calls read session
 GET /api/v2/sessions/{id}/check read session
 PUT /api/v2/sessions/{id}/check write sessions
 DELETE /api/v2/sessions/{id}/check write sessions
@@ -145,6 +153,8 @@ fn shown(route: &Route) -> String {
                 Permission::Manage => "own",
                 Permission::ReadCosts => "costs",
                 Permission::Pay => "pay",
+                Permission::Browse => "browse",
+                Permission::ReadHealth => "health",
             };
             let reach = match reach {
                 Scope::Session => "session",
@@ -188,7 +198,9 @@ async fn no_route_accepts_a_key_without_the_needed_permission() {
     let saver = of(json!({"name": "n", "noDelete": true})).await;
     let prefixed = of(json!({"name": "p", "role": "owner", "prefix": "ci.*"})).await;
     let billing = of(json!({"name": "b", "role": "billing"})).await;
+    let agent = of(json!({"name": "a", "role": "agent"})).await;
     let keys = [
+        (agent, -2, Scope::Tenant),
         (billing, -1, Scope::Tenant),
         (reader, 0, Scope::Tenant),
         (saver, 1, Scope::Tenant),
@@ -208,7 +220,9 @@ async fn no_route_accepts_a_key_without_the_needed_permission() {
                 RequiredPermissions::Nothing => true,
                 RequiredPermissions::Key(access, reach) => {
                     let has_role = match access {
-                        Permission::ReadCosts => true,
+                        Permission::ReadCosts => *role != -2,
+                        Permission::Browse => matches!(role, -2 | 1..),
+                        Permission::ReadHealth => *role != -1,
                         Permission::Pay => matches!(role, -1 | 3),
                         _ => *role >= access as i32,
                     };

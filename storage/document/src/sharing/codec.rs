@@ -32,8 +32,8 @@ impl SiteTable {
             write_entry(&mut out, entry);
         }
         // A table without it has the bytes of format 16.
-        if let Some(proxy) = &self.proxy {
-            push_bytes(&mut out, &codec::encode(proxy));
+        if let Some(browsing) = &self.browsing {
+            push_bytes(&mut out, &codec::encode(browsing));
         }
         out
     }
@@ -57,7 +57,7 @@ impl SiteTable {
         while entries.len() < count {
             entries.push(read_entry(&mut input)?);
         }
-        let proxy = if input.0.is_empty() {
+        let browsing = if input.0.is_empty() {
             None
         } else {
             Some(codec::decode(input.bytes()?).ok()?)
@@ -69,7 +69,7 @@ impl SiteTable {
             horizon,
             forgotten_generation,
             forgotten_refresh,
-            proxy,
+            browsing,
         })
     }
 }

@@ -9,7 +9,7 @@
 //! | `change`, `settings` | reports and the steps of a refresh; patterns, groups and cookie names |
 //! | `hosts` | the check of each host, and when the login last worked and failed there |
 //! | `gains`, `renewal` | whether a save has a new login; which failing hosts it is for |
-//! | `proxy` | the proxy of the login's hosted browsers |
+//! | `browsing` | the proxy, the allowed hosts and the last calls of the login's hosted browsers |
 //! | `answers` | the stored answers to refresh requests |
 //! | `marks` | the last good state of each site, and its last refresh |
 //! | `restoration`, `rollback` | the document of a rollback; its rules and its report |
@@ -19,6 +19,7 @@
 
 mod alerts;
 mod answers;
+mod browsing;
 mod change;
 mod codec;
 mod difference;
@@ -30,7 +31,6 @@ mod hosts;
 mod lapses;
 mod marks;
 mod merge;
-mod proxy;
 mod renewal;
 mod restoration;
 mod rollback;
@@ -45,9 +45,12 @@ mod varint;
 
 pub use alerts::{CheckedAlerts, FiredAlert};
 pub use answers::Answers;
+pub use browsing::{
+    AllowedHosts, Browsing, BrowsingChange, CallLog, CallOutcome, MAX_ALLOWED_HOSTS,
+    MAX_SEEN_HOSTS, PageCall, Proxy, SeenHost, SeenHosts,
+};
 pub use hosts::{Check, Evidence, Host, Sighting};
 pub use lapses::{Lapse, MAX_LAPSES};
-pub use proxy::Proxy;
 pub use restoration::Restoration;
 pub use rollback::{RestoredSite, RollbackReport};
 pub use table::{MAX_ABSENT_SITES, MAX_SITES, SiteTable};

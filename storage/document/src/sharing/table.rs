@@ -5,8 +5,8 @@ use std::fmt;
 use primitives::id::Version;
 use primitives::sharing::{MAX_ANSWER_BYTES, MAX_SESSION_ANSWER_BYTES, SharingRefusal};
 
+use super::browsing::Browsing;
 use super::entry::{Details, Entry, Login};
-use super::proxy::Proxy;
 use super::types::Circumstances;
 use crate::error::DocumentError;
 use crate::sections::Sections;
@@ -48,7 +48,7 @@ pub struct SiteTable {
     /// The last version in which a forgotten site may have a spent token.
     pub(super) forgotten_refresh: Version,
     /// Since format 17.
-    pub(super) proxy: Option<Box<Proxy>>,
+    pub(super) browsing: Option<Box<Browsing>>,
 }
 
 impl Default for SiteTable {
@@ -60,7 +60,7 @@ impl Default for SiteTable {
             horizon: Version::ZERO,
             forgotten_generation: 0,
             forgotten_refresh: Version::ZERO,
-            proxy: None,
+            browsing: None,
         }
     }
 }
@@ -101,7 +101,7 @@ impl SiteTable {
         self.entries.is_empty()
             && self.coverage == Coverage::All
             && self.horizon == Version::ZERO
-            && self.proxy.is_none()
+            && self.browsing.is_none()
     }
 
     /// Whether the client encrypts the login.

@@ -1,6 +1,7 @@
 //! The site of an address: its registrable domain by the Public Suffix List with the private section, or else its host.
 
 use std::borrow::Cow;
+use std::net::IpAddr;
 
 use url::{Position, Url};
 
@@ -18,6 +19,22 @@ const MAX_ORIGIN_BYTES: usize = 2048;
 #[must_use]
 pub fn site_of(address: &str) -> Option<String> {
     host_of(address).map(|host| site_of_host(&host).to_owned())
+}
+
+/// An entry of a list of hosts, as a browser spells the host, but without brackets. `*.` may precede a name. Of a URL or
+/// `HOST:PORT`, only the host counts. `None` if the text has no such host.
+#[must_use]
+pub fn host_rule(text: &str) -> Option<String> {
+    let text = text.trim();
+    let address = text.split_once("://").map_or(text, |(_, rest)| rest);
+    let (wildcard, address) = match address.strip_prefix("*.") {
+        Some(parent) => ("*.", parent),
+        None => ("", address),
+    };
+    let host = host_of(address)?;
+    let host = host.trim_matches(['[', ']']);
+    let is_address = wildcard.is_empty() && host.parse::<IpAddr>().is_ok();
+    (is_address || is_plain_name(host)).then(|| format!("{wildcard}{host}"))
 }
 
 /// The host of a web page's URL, and that URL without user, path parameters, query and fragment, which may be secret.

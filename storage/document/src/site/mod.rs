@@ -53,7 +53,7 @@ pub use changes::{Changes, Difference, EntryChange, changes};
 pub(crate) use cookies::{CookieFields, CookieTallies};
 pub use entries::EntryKind;
 pub(crate) use gains::sites_with_new_credentials;
-pub use host::{page_of, query_of, site_of};
+pub use host::{host_rule, page_of, query_of, site_of};
 pub use splice::splice;
 pub(crate) use splice::{Siteless, splice_with};
 pub(crate) use storage::read_origins;

@@ -36,7 +36,8 @@ const MAX_ADDRESS_RANGES: usize = 100;
 const EXPIRY_WARNING: Duration = Duration::from_hours(7 * 24);
 
 /// What an API key or member may do. A `reader` reads sessions and usage. A `member` also changes sessions. An `owner`
-/// also changes API keys, members and spending limits. `billing` reads usage and invoices, pays, and sees no session.
+/// also changes API keys, members and spending limits. `billing` reads usage and invoices, pays, and sees no session. An
+/// `agent` uses logins through page tools and `fetch`, and cannot read them. Only a key can be an `agent`.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode, Serialize, Deserialize, ToSchema,
 )]
@@ -50,12 +51,20 @@ pub enum Role {
     Owner,
     /// May read usage and invoices, and pay. Since format 16.
     Billing,
+    /// May use page tools and `fetch`, and read health. Since format 17.
+    Agent,
 }
 
-/// By access to sessions, which is not the stored order.
+/// By access to sessions, which is not the stored order. `agent` is the lowest, so it gets no other role's permission.
 impl Ord for Role {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        let rank = |role: Self| (role != Self::Billing, role as u8);
+        let rank = |role: Self| match role {
+            Self::Agent => 0_u8,
+            Self::Billing => 1,
+            Self::Reader => 2,
+            Self::Member => 3,
+            Self::Owner => 4,
+        };
         rank(*self).cmp(&rank(*other))
     }
 }
@@ -230,7 +239,9 @@ impl ApiKey {
     /// The oldest format that has the key's limits.
     #[must_use]
     pub const fn format(&self) -> Format {
-        if !self.addresses.0.is_empty() {
+        if matches!(self.role, Role::Agent) {
+            Format::AGENTS
+        } else if !self.addresses.0.is_empty() {
             Format::ACCESS_CONTROLS
         } else if self.no_delete.0 || matches!(self.scope, Some(KeyScope::Prefix(_))) {
             Format::KEY_LIMITS
@@ -277,6 +288,8 @@ pub enum KeyEnd {
     },
     /// The key's member was removed.
     MemberRemoved,
+    /// The key is an `agent`, and its member may no longer change sessions.
+    MemberDemoted,
     /// The key's tenant is suspended.
     TenantSuspended,
 }
@@ -298,8 +311,11 @@ impl KeyEnd {
                 None => Self::Expired { at },
             });
         }
-        if tenant.role_of(key).is_none() {
+        if key.member.is_some() && tenant.member_of(key).is_none() {
             return Some(Self::MemberRemoved);
+        }
+        if tenant.role_of(key).is_none() {
+            return Some(Self::MemberDemoted);
         }
         tenant.suspended.then_some(Self::TenantSuspended)
     }

@@ -244,16 +244,24 @@ impl Tenant {
         }
     }
 
-    /// The role of an API key: the lower of its own and its member's. `None` if the member was removed. A member who
-    /// was removed and added again does not get the earlier keys back.
+    /// The role of an API key: the lower of its own and its member's. `None` if the member was removed, or may not have
+    /// an agent. A member who was removed and added again does not get the earlier keys back.
     #[must_use]
     pub fn role_of(&self, key: &ApiKey) -> Option<Role> {
-        let Some(name) = &key.member else {
+        if key.member.is_none() {
             return Some(key.role);
-        };
-        let member = self.member(name)?;
-        let is_his = key.created.plus(MAX_LOG_TIME_SKEW) >= member.added;
-        is_his.then(|| member.role.min(key.role))
+        }
+        let member = self.member_of(key)?;
+        // An agent acts on the login's sites, which a reader may not.
+        let is_permitted = key.role != Role::Agent || member.role >= Role::Member;
+        is_permitted.then(|| member.role.min(key.role))
+    }
+
+    /// The member to whom a key belongs, unless that member was removed after the key was made.
+    #[must_use]
+    pub fn member_of(&self, key: &ApiKey) -> Option<&Member> {
+        let member = self.member(key.member.as_ref()?)?;
+        (key.created.plus(MAX_LOG_TIME_SKEW) >= member.added).then_some(member)
     }
 
     /// The member with this name.

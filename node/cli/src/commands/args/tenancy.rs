@@ -189,6 +189,8 @@ pub(crate) enum KeyRole {
     Owner,
     /// May read usage and invoices, and pay. Sees no session.
     Billing,
+    /// May use logins through page tools and `fetch`, and cannot read them. Only for keys.
+    Agent,
 }
 
 impl From<KeyRole> for Role {
@@ -198,6 +200,7 @@ impl From<KeyRole> for Role {
             KeyRole::Member => Self::Member,
             KeyRole::Owner => Self::Owner,
             KeyRole::Billing => Self::Billing,
+            KeyRole::Agent => Self::Agent,
         }
     }
 }

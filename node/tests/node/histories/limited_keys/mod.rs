@@ -1,5 +1,6 @@
 //! API keys that cannot destroy, and keys for a prefix of names, through the real gateway and service.
 
+mod agents;
 mod no_delete;
 mod prefix;
 mod routes;

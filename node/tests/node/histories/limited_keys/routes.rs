@@ -22,6 +22,8 @@ fn sample(route: &Route) -> (&'static str, Value) {
         "rollBackSession" => json!({"to": "1.1"}),
         "configureSite" => json!({"site": site, "refresh": []}),
         "setProxy" => json!({"server": "proxy.test:8080"}),
+        "allowHosts" => json!({"hosts": [site]}),
+        "reportHosts" => json!({"contacted": [site]}),
         "reportHealth" => json!({"site": site, "status": "ok"}),
         "beginRefresh" => json!({"site": site, "generation": 1}),
         "storeAnswer" => {

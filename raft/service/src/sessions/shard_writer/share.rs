@@ -4,7 +4,7 @@
 //! keeps the session's write lock until it is applied, makes no version and is not billed. A repeated change is applied
 //! once while the session remembers its ticket.
 
-use document::sharing::{Answers, SiteChange, SiteTable};
+use document::sharing::{Answers, Browsing, BrowsingChange, SiteChange, SiteTable};
 use interface::{LockStatus, Refused, ShareOp, SharingReport, WriteReply, WriteReport};
 use model::id::{SessionKey, Version};
 use model::shard::{
@@ -314,10 +314,14 @@ impl ShardWriter {
                     });
                 }
             }
-            ShareOp::Proxy => report.proxy = Added(table.proxy().cloned()),
-            ShareOp::SetProxy(proxy) if !round.is_repeat() && table.proxy() != proxy.as_ref() => {
-                table.set_proxy(proxy.clone());
-                share = Some(self.storing(round, live, &sealing_key, &table, None)?);
+            ShareOp::BrowserSettings => {
+                report.browsing = Added(table.browsing().map_or_default(Browsing::settings));
+            }
+            ShareOp::Browsing => {
+                report.browsing = Added(table.browsing().map_or_default(Clone::clone))
+            }
+            ShareOp::ChangeBrowsing(change) if !round.is_repeat() => {
+                share = self.change_browsing(round, live, &sealing_key, &mut table, change)?;
             }
             _ => {}
         }
@@ -334,6 +338,26 @@ impl ShardWriter {
             Some(share) => self.propose_share(round, share, report).await,
             None => Ok(round.reply(report)),
         }
+    }
+
+    /// The command for a change of what the session keeps for its hosted browsers, unless nothing changes.
+    fn change_browsing(
+        &self,
+        round: &ShareRound<'_>,
+        live: &Live,
+        sealing_key: &SealingKey,
+        table: &mut SiteTable,
+        change: &BrowsingChange,
+    ) -> Result<Option<Share>, TryError> {
+        if !table.change_browsing(change, round.now) {
+            return Ok(None);
+        }
+        let mut share = self.storing(round, live, sealing_key, table, None)?;
+        // The log recognizes a repeated call by itself. Tickets for calls would push out those of locks and refreshes.
+        if matches!(change, BrowsingChange::Call(_)) {
+            share.ticket = None;
+        }
+        Ok(Some(share))
     }
 
     /// The command that stores a changed table. Without `answers`, the stored ones stay.

@@ -36,13 +36,14 @@ fn a_proxy_outlasts_saves_and_only_adds_to_the_stored_bytes() {
         username: "ada".into(),
         password: "secret".into(),
     };
-    session.table.set_proxy(Some(proxy.clone()));
+    let change = BrowsingChange::Proxy(Some(proxy.clone()));
+    session.table.change_browsing(&change, UnixMillis(1));
     assert!(!session.table.is_empty());
     assert!(session.table.encode().starts_with(&before));
     session.put("a=1");
     session.put("");
     let stored = SiteTable::decode(&session.table.encode()).unwrap();
-    assert_eq!(stored.proxy(), Some(&proxy));
+    assert_eq!(stored.browsing().unwrap().proxy.as_ref(), Some(&proxy));
     assert!(!format!("{proxy:?}").contains("secret"));
 }
 

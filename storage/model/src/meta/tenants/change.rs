@@ -94,6 +94,11 @@ impl Tenant {
             TenantChange::SetMember(name, _) if !tenant::is_title_in(name, format) => {
                 return Err("a member's name has 1 to 200 bytes and no control characters");
             }
+            TenantChange::SetMember(_, Role::Agent) => {
+                return Err(
+                    "only a key can have the role `agent`: give the member another role, or create such a key",
+                );
+            }
             TenantChange::SetMember(name, role) => {
                 self.put_member(name, *role, format, now)?;
             }

@@ -173,6 +173,7 @@ impl TenantChange {
             Self::Replication(copies) => copies.format(),
             Self::Account(change) => change.format(),
             Self::ChoosePlan(_) | Self::SetMember(_, Role::Billing) => Format::ACCOUNTS,
+            Self::SetMember(_, Role::Agent) => Format::AGENTS,
             Self::AccessLog(_) => Format::ACCESS_CONTROLS,
             Self::ChooseRetention(_) => Format::CEILINGS,
             Self::BrowserIdleSeconds(_) => Format::BROWSER_SETTINGS,
