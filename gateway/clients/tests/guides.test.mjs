@@ -2,13 +2,16 @@
 // RARE=1 adds the slower guides, the installations and the login windows. mcp.test.mjs runs the MCP configuration.
 
 import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync, readdirSync } from 'node:fs';
 import { cp, mkdtemp, rm } from 'node:fs/promises';
-import { createServer } from 'node:net';
+import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { json } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
+import { Client, StreamableHTTPClientTransport } from '@modelcontextprotocol/client';
 import { until } from '../../../chaos-tests/browser/cluster.mjs';
 import { PSP } from '../js/dist/index.js';
 import { DOCS, Reader } from './guides/reader.mjs';
@@ -291,6 +294,66 @@ guide('guides/log-in-by-hand.md', { js: RARE }, async (scene) => {
 
 guide('guides/ai-agents.md', { js: RARE, python: RARE }, (scene) =>
   scene.reader.follow({ 'psp-edge login': logsIn(scene) }));
+
+/** The official MCP client, with the page's configuration and the key that its reader has created. */
+async function connectAsConfigured(reader, key) {
+  const [, configuration] = /```json\n(.*?)```/s.exec(readFileSync(join(DOCS, reader.page), 'utf8'));
+  const filled = configuration.replace('http://127.0.0.1:7300', reader.env.PSP_ENDPOINT).replace('psp_...', key);
+  const { url, headers } = JSON.parse(filled).mcpServers.shop;
+  const client = new Client({ name: 'reader', version: '1' });
+  await client.connect(new StreamableHTTPClientTransport(new URL(url), { requestInit: { headers } }));
+  return client;
+}
+
+guide('guides/agent-keys.md', { js: {} }, async ({ t, reader, shop }) => {
+  // An IP address has no subdomains to propose, so the shop gets names.
+  const addressOf = (host) => shop.url.replace(SITE, host);
+  reader.replacements = { 'https://shop.example': addressOf('shop.localhost') };
+  await reader.takeFilesOf('guides/share-a-login.md');
+  await reader.shell('node agent.mjs');
+  reader.replacements = { 'shop.example': 'shop.localhost', 'help.example': 'help.localhost' };
+  const worker = await startWorker(cluster, { args: ['--allow', SITE, '--prestart', '0'] });
+  t.after(worker.stop);
+  let key, client;
+  const open = (host, path) => client.callTool({ name: 'open', arguments: { url: addressOf(host) + path } });
+  await reader.follow({
+    '/api/v2/keys': async (run) => {
+      key = (await run()).trim();
+      client = await connectAsConfigured(reader, key);
+      t.after(() => client.close());
+      assert.match((await open('shop.localhost', '/orders')).content[0].text, /3 orders/);
+      assert.match((await open('help.localhost', '/returns')).content[0].text, /not among this login's allowed hosts/);
+    },
+  });
+  assert.equal((await open('help.localhost', '/returns')).isError, false);
+  await assert.rejects(clientOf(key).load('shop'), { code: 'forbidden' });
+});
+
+/** A shop that takes each value of its cookie once. `orders` has the bodies of its writes. */
+async function startCookieShop(t) {
+  const orders = [];
+  let value = randomUUID();
+  const server = createServer(async (request, response) => {
+    if (request.headers.cookie !== `sid=${value}`) return response.writeHead(401).end();
+    value = randomUUID();
+    response.setHeader('Set-Cookie', `sid=${value}; Path=/; HttpOnly`);
+    if (request.method === 'GET') return response.end(JSON.stringify({ orders: 3 }));
+    orders.push(await json(request));
+    response.writeHead(201).end(JSON.stringify(orders.at(-1)));
+  });
+  await once(server.listen(0, SITE), 'listening');
+  t.after(() => server.close().closeAllConnections());
+  return { url: `http://${SITE}:${server.address().port}`, cookies: [{ ...COOKIES[0], value }], orders };
+}
+
+guide('guides/fetch.md', { js: {}, python: RARE }, async ({ t, reader, psp }) => {
+  const site = await startCookieShop(t);
+  reader.replacements = { 'https://shop.example': site.url };
+  await psp.save('shop', site.cookies);
+  const worker = await startWorker(cluster, { args: ['--allow', SITE, '--prestart', '0'] });
+  await reader.follow().finally(worker.stop);
+  assert.deepEqual(site.orders, [{ item: 'tea' }, { item: 'tea' }]);
+});
 
 guide('guides/roll-back.md', { js: RARE, python: RARE }, async (scene) => {
   const { reader, psp } = scene;
