@@ -1540,6 +1540,22 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v2/sessions/{id}/calls": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get: operations["listCalls"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v2/sessions/{id}/cdp": {
         parameters: {
             query?: never;
@@ -1700,7 +1716,7 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
-    "/api/v2/sessions/{id}/health": {
+    "/api/v2/sessions/{id}/fetch": {
         parameters: {
             query?: never;
             header?: never;
@@ -1709,8 +1725,40 @@ export interface paths {
         };
         get?: never;
         put?: never;
+        post: operations["fetchWithLogin"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v2/sessions/{id}/health": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get: operations["showHealth"];
+        put?: never;
         post: operations["reportHealth"];
         delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v2/sessions/{id}/hosts": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get: operations["showHosts"];
+        put: operations["allowHosts"];
+        post: operations["reportHosts"];
+        delete: operations["removeHostList"];
         options?: never;
         head?: never;
         patch?: never;
@@ -1758,6 +1806,22 @@ export interface paths {
         get?: never;
         put?: never;
         post: operations["openLoginBrowser"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v2/sessions/{id}/mcp": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post: operations["callPageTools"];
         delete?: never;
         options?: never;
         head?: never;
@@ -3032,7 +3096,7 @@ export interface components {
             capMicroDollars?: number;
             changeWith?: string;
             changedBy?: string;
-            code: "invalid_document" | "invalid_request" | "invalid_query" | "invalid_header" | "invalid_consistency_token" | "invalid_cursor" | "invalid_name" | "invalid_content_coding" | "body_incomplete" | "unauthorized" | "session_limit" | "storage_limit" | "spending_cap" | "payment_overdue" | "account_closing" | "card_required" | "forbidden" | "out_of_scope" | "route_not_found" | "session_not_found" | "browser_not_found" | "key_not_found" | "webhook_not_found" | "invoice_not_found" | "conflict_not_found" | "revision_not_found" | "entry_not_found" | "no_good_version" | "tenant_not_found" | "method_not_allowed" | "request_timeout" | "branch_lost" | "correction_exists" | "name_taken" | "already_named" | "lock_lost" | "base_too_old" | "outdated_generation" | "refresh_interrupted" | "refresh_in_progress" | "spent_token" | "browser_busy" | "session_expired" | "version_mismatch" | "body_too_large" | "target_too_long" | "unsupported_media_type" | "unsupported_content_coding" | "checksum_mismatch" | "idempotency_key_reused" | "locked" | "upgrade_required" | "too_many_requests" | "address_limit" | "key_limit" | "burst_limit" | "daily_limit" | "tenant_busy" | "browser_limit" | "headers_too_large" | "residency" | "internal" | "browser_unavailable" | "browser_failed" | "no_worker" | "auth_stale" | "region_lease" | "upgrading" | "unavailable" | "overloaded" | "draining" | "outcome_unknown" | "storage_full";
+            code: "invalid_document" | "invalid_request" | "invalid_query" | "invalid_header" | "invalid_consistency_token" | "invalid_cursor" | "invalid_name" | "invalid_content_coding" | "body_incomplete" | "unauthorized" | "session_limit" | "storage_limit" | "spending_cap" | "payment_overdue" | "account_closing" | "card_required" | "forbidden" | "out_of_scope" | "host_not_allowed" | "credential_shown" | "route_not_found" | "session_not_found" | "browser_not_found" | "key_not_found" | "webhook_not_found" | "invoice_not_found" | "conflict_not_found" | "revision_not_found" | "entry_not_found" | "no_good_version" | "tenant_not_found" | "method_not_allowed" | "request_timeout" | "branch_lost" | "correction_exists" | "name_taken" | "already_named" | "lock_lost" | "base_too_old" | "outdated_generation" | "refresh_interrupted" | "refresh_in_progress" | "spent_token" | "browser_busy" | "hosts_required" | "session_expired" | "version_mismatch" | "body_too_large" | "target_too_long" | "unsupported_media_type" | "unsupported_content_coding" | "checksum_mismatch" | "idempotency_key_reused" | "locked" | "upgrade_required" | "too_many_requests" | "address_limit" | "key_limit" | "burst_limit" | "daily_limit" | "tenant_busy" | "browser_limit" | "headers_too_large" | "residency" | "internal" | "browser_unavailable" | "browser_failed" | "site_failed" | "no_worker" | "auth_stale" | "region_lease" | "upgrading" | "unavailable" | "overloaded" | "draining" | "outcome_unknown" | "storage_full";
             details?: string;
             error: string;
             expired?: string;
@@ -3086,6 +3150,26 @@ export interface components {
             per: components["schemas"]["Per"];
             seatDays?: boolean | null;
         };
+        FetchInput: {
+            body?: string | null;
+            encoding?: string | null;
+            headers?: {
+                [key: string]: string;
+            } | null;
+            method?: string | null;
+            redirect?: string | null;
+            url: string;
+        };
+        Fetched: {
+            body: string;
+            encoding: string;
+            headers: {
+                [key: string]: string;
+            };
+            needsLogin?: string;
+            status: number;
+            url: string;
+        };
         FindingStatus: "ok" | "warning" | "failed";
         Forecast: {
             activeSessions: number;
@@ -3124,6 +3208,18 @@ export interface components {
             sites?: components["schemas"]["Sites"];
             state?: components["schemas"]["StorageState"];
             token: string;
+        };
+        HostReport: {
+            contacted?: string[];
+            refused?: string[];
+        };
+        Hosts: {
+            allowed: string[] | null;
+            proposed: components["schemas"]["ProposedHost"][];
+            refused: components["schemas"]["RefusedHost"][];
+        };
+        HostsInput: {
+            hosts: string[];
         };
         Invitation: {
             expires: string;
@@ -3348,6 +3444,17 @@ export interface components {
             url?: string | null;
             viewport?: components["schemas"]["ViewerScreen"] | null;
         };
+        LoginHealth: {
+            loginUrl: string;
+            sites: {
+                [key: string]: components["schemas"]["LoginSiteHealth"];
+            };
+        };
+        LoginSiteHealth: {
+            ends?: string;
+            health: string;
+            reason: string;
+        };
         MadeKey: {
             addresses?: string[];
             callsPerSecond: number | null;
@@ -3550,6 +3657,20 @@ export interface components {
             region: string;
             to: string;
         };
+        PageCall: {
+            at: string;
+            host: string;
+            key: string | null;
+            name: string;
+            outcome: components["schemas"]["PageCallOutcome"];
+            path: string;
+            status: number | null;
+            tool: string;
+        };
+        PageCallOutcome: "ok" | "refused" | "failed";
+        PageCalls: {
+            calls: components["schemas"]["PageCall"][];
+        };
         Payment: {
             dispute?: components["schemas"]["Dispute"];
             early?: number;
@@ -3649,6 +3770,11 @@ export interface components {
             hash: string;
             key?: number | null;
         };
+        ProposalReason: "site" | "sign_in";
+        ProposedHost: {
+            host: string;
+            reason: components["schemas"]["ProposalReason"];
+        };
         ProviderKind: "none" | "exec" | "kubernetes";
         ProxyInput: {
             password?: string | null;
@@ -3683,6 +3809,10 @@ export interface components {
         };
         RefusedEvents: {
             refused: components["schemas"]["RefusedEvent"][];
+        };
+        RefusedHost: {
+            host: string;
+            lastAt: string;
         };
         RegionAction: "failover" | "evacuate" | "return" | "serve" | "add" | "remove" | "give-up";
         RegionCalls: {
@@ -3865,7 +3995,7 @@ export interface components {
             status: components["schemas"]["RevokedStatus"];
         };
         RevokedStatus: "revoked";
-        Role: "reader" | "member" | "owner" | "billing";
+        Role: "reader" | "member" | "owner" | "billing" | "agent";
         RollbackInput: {
             force?: boolean;
             sites?: string[] | null;
@@ -4469,7 +4599,7 @@ export interface components {
             capMicroDollars?: number;
             changeWith?: string;
             changedBy?: string;
-            code: "invalid_document" | "invalid_request" | "invalid_query" | "invalid_header" | "invalid_consistency_token" | "invalid_cursor" | "invalid_name" | "invalid_content_coding" | "body_incomplete" | "unauthorized" | "session_limit" | "storage_limit" | "spending_cap" | "payment_overdue" | "account_closing" | "card_required" | "forbidden" | "out_of_scope" | "route_not_found" | "session_not_found" | "browser_not_found" | "key_not_found" | "webhook_not_found" | "invoice_not_found" | "conflict_not_found" | "revision_not_found" | "entry_not_found" | "no_good_version" | "tenant_not_found" | "method_not_allowed" | "request_timeout" | "branch_lost" | "correction_exists" | "name_taken" | "already_named" | "lock_lost" | "base_too_old" | "outdated_generation" | "refresh_interrupted" | "refresh_in_progress" | "spent_token" | "browser_busy" | "session_expired" | "version_mismatch" | "body_too_large" | "target_too_long" | "unsupported_media_type" | "unsupported_content_coding" | "checksum_mismatch" | "idempotency_key_reused" | "locked" | "upgrade_required" | "too_many_requests" | "address_limit" | "key_limit" | "burst_limit" | "daily_limit" | "tenant_busy" | "browser_limit" | "headers_too_large" | "residency" | "internal" | "browser_unavailable" | "browser_failed" | "no_worker" | "auth_stale" | "region_lease" | "upgrading" | "unavailable" | "overloaded" | "draining" | "outcome_unknown" | "storage_full";
+            code: "invalid_document" | "invalid_request" | "invalid_query" | "invalid_header" | "invalid_consistency_token" | "invalid_cursor" | "invalid_name" | "invalid_content_coding" | "body_incomplete" | "unauthorized" | "session_limit" | "storage_limit" | "spending_cap" | "payment_overdue" | "account_closing" | "card_required" | "forbidden" | "out_of_scope" | "host_not_allowed" | "credential_shown" | "route_not_found" | "session_not_found" | "browser_not_found" | "key_not_found" | "webhook_not_found" | "invoice_not_found" | "conflict_not_found" | "revision_not_found" | "entry_not_found" | "no_good_version" | "tenant_not_found" | "method_not_allowed" | "request_timeout" | "branch_lost" | "correction_exists" | "name_taken" | "already_named" | "lock_lost" | "base_too_old" | "outdated_generation" | "refresh_interrupted" | "refresh_in_progress" | "spent_token" | "browser_busy" | "hosts_required" | "session_expired" | "version_mismatch" | "body_too_large" | "target_too_long" | "unsupported_media_type" | "unsupported_content_coding" | "checksum_mismatch" | "idempotency_key_reused" | "locked" | "upgrade_required" | "too_many_requests" | "address_limit" | "key_limit" | "burst_limit" | "daily_limit" | "tenant_busy" | "browser_limit" | "headers_too_large" | "residency" | "internal" | "browser_unavailable" | "browser_failed" | "site_failed" | "no_worker" | "auth_stale" | "region_lease" | "upgrading" | "unavailable" | "overloaded" | "draining" | "outcome_unknown" | "storage_full";
             details?: string;
             error: string;
             expired?: string;
@@ -8983,6 +9113,43 @@ export interface operations {
             504: components["responses"]["E504"];
         };
     };
+    listCalls: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["Id"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["PageCalls"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            402: components["responses"]["E402"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            409: components["responses"]["E409"];
+            410: components["responses"]["E410"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+        };
+    };
     sessionCdp: {
         parameters: {
             query?: {
@@ -9569,6 +9736,89 @@ export interface operations {
             504: components["responses"]["E504"];
         };
     };
+    fetchWithLogin: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["Id"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["FetchInput"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Fetched"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            402: components["responses"]["E402"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            409: components["responses"]["E409"];
+            410: components["responses"]["E410"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            415: components["responses"]["E415"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            501: components["responses"]["E501"];
+            502: components["responses"]["E502"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
+        };
+    };
+    showHealth: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["Id"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LoginHealth"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            402: components["responses"]["E402"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            409: components["responses"]["E409"];
+            410: components["responses"]["E410"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+        };
+    };
     reportHealth: {
         parameters: {
             query?: never;
@@ -9613,6 +9863,169 @@ export interface operations {
             429: components["responses"]["E429"];
             431: components["responses"]["E431"];
             500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
+        };
+    };
+    showHosts: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["Id"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Hosts"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            402: components["responses"]["E402"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            409: components["responses"]["E409"];
+            410: components["responses"]["E410"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+        };
+    };
+    allowHosts: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["Id"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["HostsInput"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Hosts"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            402: components["responses"]["E402"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            409: components["responses"]["E409"];
+            410: components["responses"]["E410"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            415: components["responses"]["E415"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            502: components["responses"]["E502"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
+        };
+    };
+    reportHosts: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["Id"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["HostReport"];
+            };
+        };
+        responses: {
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            402: components["responses"]["E402"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            409: components["responses"]["E409"];
+            410: components["responses"]["E410"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            415: components["responses"]["E415"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
+        };
+    };
+    removeHostList: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["Id"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Hosts"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            402: components["responses"]["E402"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            409: components["responses"]["E409"];
+            410: components["responses"]["E410"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            502: components["responses"]["E502"];
             503: components["responses"]["E503"];
             504: components["responses"]["E504"];
             507: components["responses"]["E507"];
@@ -9854,6 +10267,57 @@ export interface operations {
             500: components["responses"]["E500"];
             501: components["responses"]["E501"];
             502: components["responses"]["E502"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
+        };
+    };
+    callPageTools: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["Id"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": Record<string, never>;
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": Record<string, never>;
+                };
+            };
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            402: components["responses"]["E402"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            409: components["responses"]["E409"];
+            410: components["responses"]["E410"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            415: components["responses"]["E415"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            501: components["responses"]["E501"];
             503: components["responses"]["E503"];
             504: components["responses"]["E504"];
             507: components["responses"]["E507"];

@@ -1,7 +1,7 @@
 import { useQuery } from '@tanstack/react-query';
 import { useState } from 'react';
 import { api, data, type Schema } from '../api/client';
-import { isLive, isSpentLink, KeyAddresses } from '../tenant/team/access';
+import { AgentLimits, isLive, isSpentLink, KeyAddresses } from '../tenant/team/access';
 import { ActionDialog, Button, Empty, Loaded, SecretDialog, Section, Table, TextField, Time } from '../ui';
 
 type Key = Schema<'Key'>;
@@ -59,6 +59,7 @@ export function TenantKeys({ tenant }: { tenant: string }) {
                 cell: (key) => (
                   <>
                     {key.role}
+                    <AgentLimits apiKey={key} />
                     <KeyAddresses apiKey={key} />
                   </>
                 ),

@@ -69,6 +69,7 @@ function headline(error: ApiError): string | undefined {
   if (error.body.code === 'card_required') return 'A working card is needed';
   if (error.body.code === 'payment_overdue') return 'A payment is overdue';
   if (error.body.code === 'account_closing') return 'This account is closing';
+  if (error.body.code === 'upgrading') return 'This needs the cluster’s upgrade to be complete';
   if (error.status === 402 || error.status === 429) return 'A limit is reached';
   return error.isTransient ? 'The cluster is not available right now' : undefined;
 }

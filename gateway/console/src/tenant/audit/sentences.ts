@@ -31,6 +31,8 @@ const LOGIN_VERBS = new Map([
   ['lock.break', 'broke the lock of'],
   ['browser.view', 'opened the live view of a browser with'],
   ['browser.login', 'opened a browser to renew'],
+  ['hosts.set', 'set the allowed hosts of'],
+  ['hosts.remove', 'dropped the list of allowed hosts of'],
 ]);
 const DENIALS = new Map([
   ['forbidden', 'without permission'],

@@ -9,25 +9,39 @@ import { Live } from '../logins/live';
 import { rememberedName } from '../logins/names';
 import { Tags } from '../logins/table';
 import { Activity, RefusedKeyNotice } from './activity';
+import { Calls } from './calls';
 import { Checks } from './checks';
 import { Conflicts } from './conflicts';
 import { CredentialTable } from './credentials';
 import { Details } from './details';
 import { Entries } from './entries';
 import { History } from './history';
+import { Hosts } from './hosts';
 import { Expired, Missing } from './missing';
-import { useLogin, useSites, type Login } from './queries';
+import { useCalls, useHosts, useLogin, useSites, type Login } from './queries';
 import { DeleteButton } from './remove';
 import { RollbackDialog, type Rollback } from './rollback';
 import { LockNotice, SiteTable } from './sites';
 import { Verdict } from './verdict';
 
 const TABS = { sites: 'Sites', entries: 'Values', history: 'History', activity: 'Used by', details: 'Details' };
+const AGENT_TABS = { hosts: 'Allowed hosts', calls: 'Agent calls' };
+
+/** A reader cannot ask whether the cluster has hosted browsers, so it gets these tabs once they have content. */
+function useHasAgentTabs(login: Login): boolean {
+  const may = usePermissions();
+  const hasBrowsers = useHasBrowsers();
+  const enabled = !may.write && !login.encrypted;
+  const hosts = useHosts(login.id, { enabled }).data;
+  const calls = useCalls(login.id, { enabled }).data?.calls;
+  return !login.encrypted && (hasBrowsers || !!hosts?.allowed || !!calls?.length);
+}
 
 function Present({ login }: { login: Login }) {
   const may = usePermissions();
   const [search] = useSearchParams();
-  const tab = Object.keys(TABS).find((name) => name === search.tab) ?? 'sites';
+  const tabs = useHasAgentTabs(login) ? { ...TABS, ...AGENT_TABS } : TABS;
+  const tab = Object.keys(tabs).find((name) => name === search.tab) ?? 'sites';
   const hasBrowsers = useHasBrowsers() && !login.encrypted;
   const sites = useSites(login.id);
   const [rollback, setRollback] = useState<Rollback>();
@@ -46,7 +60,7 @@ function Present({ login }: { login: Login }) {
         {may.seeTenant && <Conflicts login={login} />}
       </div>
       <div className="stack">
-        <Tabs label="Parts of the login" current={tab} tabs={TABS} />
+        <Tabs label="Parts of the login" current={tab} tabs={tabs} />
         {tab === 'sites' && sites.data && <SiteTable sites={sites.data.sites} />}
         {tab === 'sites' && sites.data && <CredentialTable sites={sites.data.sites} />}
         {tab === 'entries' && <Entries login={login} />}
@@ -54,6 +68,8 @@ function Present({ login }: { login: Login }) {
         {tab === 'activity' && <Activity id={login.id} />}
         {tab === 'details' && <Details login={login} />}
       </div>
+      {tab === 'hosts' && <Hosts id={login.id} />}
+      {tab === 'calls' && <Calls login={login} />}
       {tab === 'sites' && sites.data && hasBrowsers && <Checks id={login.id} sites={sites.data.sites} />}
       {rollback && <RollbackDialog id={login.id} rollback={rollback} onClose={() => setRollback(undefined)} />}
     </>

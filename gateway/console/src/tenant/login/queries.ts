@@ -60,3 +60,40 @@ export const useActivity = (reference: string) =>
     queryKey: ['login', reference, 'activity'],
     queryFn: () => data(api.GET('/api/v2/sessions/{id}/activity', about(reference))),
   });
+
+interface Refresh {
+  enabled?: boolean;
+  refetchInterval?: number;
+}
+
+const fetchHosts = (id: string) => data(api.GET('/api/v2/sessions/{id}/hosts', about(id)));
+
+/** A login's allowed, proposed and refused hosts. */
+export const useHosts = (id: string, refresh: Refresh) =>
+  useQuery({ queryKey: ['login', id, 'hosts'], queryFn: () => fetchHosts(id), ...refresh });
+
+interface HostChange {
+  add?: string[];
+  remove?: string;
+  /** Whether the person knows that the login has no list yet. */
+  mayCreate?: boolean;
+}
+
+/**
+ * Applies a change to the list as it is now, so that it keeps what others have changed since the page read it. The route
+ * has no precondition, so a change between the two requests is still lost.
+ */
+export async function changeHosts(id: string, { add = [], remove, mayCreate }: HostChange): Promise<void> {
+  const { allowed } = await fetchHosts(id);
+  if (!allowed && !mayCreate) throw new Error('The list was dropped meanwhile, so nothing was changed.');
+  const kept = (allowed ?? []).filter((host) => host !== remove);
+  await api.PUT('/api/v2/sessions/{id}/hosts', { ...about(id), body: { hosts: [...kept, ...add] } });
+}
+
+/** A login's latest calls of page tools and `fetch`, the newest first. */
+export const useCalls = (id: string, refresh: Refresh) =>
+  useQuery({
+    queryKey: ['login', id, 'calls'],
+    queryFn: () => data(api.GET('/api/v2/sessions/{id}/calls', about(id))),
+    ...refresh,
+  });

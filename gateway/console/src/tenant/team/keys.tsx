@@ -5,7 +5,7 @@ import { useSearchParams } from '../../shell/router';
 import { ActionDialog, Badge, Button, Empty, Loaded, Notice, Page, SelectField, Table, Tabs, Time } from '../../ui';
 import { scopeOf, useCaller } from '../caller';
 import { useAccountsOffer, useKeys } from '../queries';
-import { isInvitation, isLive, isSpentLink, KeyAddresses } from './access';
+import { AgentLimits, isInvitation, isLive, isSpentLink, KeyAddresses } from './access';
 import { expiresSoon, ExpiringKeysNotice } from './expiring-keys';
 import { NewKeyButton, useShowKey } from './new-key';
 import { RevokeDialog } from './revoke';
@@ -132,6 +132,7 @@ export function KeysPage() {
                         {key.noDelete && ', cannot delete'}
                         {key.callsPerSecond != null && `, ${key.callsPerSecond} calls/s`}
                       </small>
+                      <AgentLimits apiKey={key} />
                       <KeyAddresses apiKey={key} />
                     </>
                   ),

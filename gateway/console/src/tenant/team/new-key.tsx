@@ -1,6 +1,7 @@
 import { useState } from 'react';
 import { api, data, type Schema } from '../../api/client';
 import { ActionDialog, Button, CheckField, plural, SelectField, TextField } from '../../ui';
+import { useHasBrowsers } from '../browsers/queries';
 import { useTenant } from '../queries';
 import { useShowSecret } from '../secret';
 import { RoleField, type Role } from './access';
@@ -8,21 +9,30 @@ import { RoleField, type Role } from './access';
 /** Returns a function that shows a new key's text. */
 export function useShowKey() {
   const showSecret = useShowSecret();
-  return ({ name, key, missing }: Schema<'MadeKey'>) =>
+  return ({ name, key, role, missing }: Schema<'MadeKey'>) =>
     showSecret({
       title: 'Your new API key',
       secret: key,
       note: (
         <>
           Give the key <strong>{name}</strong> to your agent as <code>PSP_API_KEY</code>.
+          {role === 'agent' &&
+            ' An MCP client sends it as a bearer token, to the address on a login’s tab Agent calls.'}
           {missing.length > 0 && ` ${plural(missing.length, 'node')} did not answer, and will learn of it later.`}
         </>
       ),
     });
 }
 
+function memberHint(role: Role): string {
+  return role === 'agent'
+    ? 'It works only while the member has the role member or owner, and ends when the member is removed.'
+    : "It permits no more than the member's role, and ends when the member is removed.";
+}
+
 function NewKeyDialog({ onClose }: { onClose: () => void }) {
   const members = useTenant().data?.members ?? [];
+  const hasBrowsers = useHasBrowsers();
   const [name, setName] = useState('');
   const [role, setRole] = useState<Role>('member');
   const [chosenScope, setScope] = useState('');
@@ -52,7 +62,7 @@ function NewKeyDialog({ onClose }: { onClose: () => void }) {
       onClose={onClose}
     >
       <TextField label="Name" hint="A login's history shows it." required value={name} onChange={setName} />
-      <RoleField value={role} onChange={setRole} />
+      <RoleField value={role} onChange={setRole} offersAgent={hasBrowsers} />
       {role === 'member' && <CheckField label="Cannot delete or erase" value={noDelete} onChange={setNoDelete} />}
       {role !== 'billing' && (
         <SelectField
@@ -78,7 +88,7 @@ function NewKeyDialog({ onClose }: { onClose: () => void }) {
       {members.length > 0 && (
         <SelectField
           label="Belongs to"
-          hint={member && "It permits no more than the member's role, and ends when the member is removed."}
+          hint={member && memberHint(role)}
           value={member}
           onChange={setMember}
           options={[['', 'No member'], ...members.map(({ name }) => [name, name] as const)]}
