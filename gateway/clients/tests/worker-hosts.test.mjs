@@ -11,7 +11,7 @@ import { after, before, test } from 'node:test';
 import { WebSocketServer } from '../js/node_modules/ws/wrapper.mjs';
 import { ALWAYS, until } from './program/commands.mjs';
 import { agentAt, refOf } from './worker/agent-routes.mjs';
-import { listen } from './worker/hosting.mjs';
+import { listen, startHosting } from './worker/hosting.mjs';
 import { groupOf, startScriptedGateway } from './worker/scripted-gateway.mjs';
 
 /** Each has a host of its own, so that the list of refused hosts shows that the page has tried it. */
@@ -152,4 +152,44 @@ test('an agent learns which host was refused, however a page has led there', ALW
   await browser.close();
   const expected = ['opened', ...ways].map((way) => `${way.toLowerCase()}.other.test`);
   assert.deepEqual(browser.reported('refused'), expected);
+});
+
+test("the cluster gets a sign-in's hosts and the refused ones, and no other host of an agent", ALWAYS, async (t) => {
+  const hosting = await startHosting();
+  const worker = await hosting.addWorker({ args: ['--allow', '127.0.0.1'] });
+  t.after(async () => {
+    await worker.stop();
+    await hosting.cluster.stop();
+  });
+  const loaded = new Set();
+  const shop = createServer(({ url, headers }, response) => {
+    loaded.add(headers.host.split(':')[0]);
+    const hosts = new URL(url, 'http://shop.test').searchParams.getAll('image');
+    const images = hosts.map((host) => `<img src="http://${host}:${port}/">`);
+    response.setHeader('Content-Type', 'text/html').end(images.join(''));
+  });
+  const { port } = await listen(t, shop);
+  const cookies = [{ name: 'sid', value: 'ada', domain: 'shop.test', path: '/' }];
+  const session = `sessions/@${await hosting.store({ cookies, origins: [] })}`;
+  await hosting.call('PUT', `${session}/hosts`, { hosts: ['shop.test', 'cdn.test'] });
+
+  const signIn = await hosting.call('POST', `${session}/login-browser`, {
+    url: `http://shop.test:${port}/?image=id.test`,
+  });
+  await until('the sign-in has loaded its image', () => loaded.has('id.test'));
+  await hosting.call('DELETE', `browsers/${signIn.browserId}`);
+  const agent = await hosting.call('POST', `${session}/connect`, {
+    url: `http://shop.test:${port}/?image=cdn.test&image=ads.test`,
+  });
+  await until('the running browser has reported', async () => {
+    const { refused } = await hosting.call('GET', `${session}/hosts`);
+    return refused.some(({ host }) => host === 'ads.test') && loaded.has('cdn.test');
+  });
+  await hosting.call('DELETE', `browsers/${agent.browserId}`);
+
+  // The list would hide the hosts that it allows.
+  const { proposed, refused } = await hosting.call('PUT', `${session}/hosts`, { hosts: ['shop.test'] });
+  const hostsOf = (entries) => entries.map(({ host }) => host);
+  assert.deepEqual(hostsOf(proposed.filter(({ reason }) => reason === 'sign_in')), ['id.test']);
+  assert.deepEqual(hostsOf(refused), ['ads.test']);
 });

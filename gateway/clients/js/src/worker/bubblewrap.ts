@@ -26,6 +26,7 @@ const POLICIES = {
   BrowserSignin: 0,
   ComponentUpdatesEnabled: false,
   DefaultSearchProviderEnabled: false,
+  PasswordLeakDetectionEnabled: false,
   PasswordManagerEnabled: false,
 };
 /** No tab opens a file of the sandbox, such as the profile's cookies. */

@@ -11,7 +11,9 @@ import { DOWNLOAD_FOLDER } from './downloads.js';
 import { notify } from './outside.js';
 
 const STEP_TIMEOUT_MS = 30_000;
-const FLAGS = ['--disable-gpu'];
+/** Some components update in spite of the policy. The console would show their host as one that the login needs. */
+const NO_UPDATES = '--component-updater=url-source=about:blank';
+const FLAGS = ['--disable-gpu', NO_UPDATES];
 /** Pages that Chromium loads in advance for each window's address bar. They take 55 MiB, and nobody sees them. */
 const UNUSED_FEATURES = 'WebUIOmniboxPopup,WebUIOmniboxAimPopup,WebUIOmniboxFullPopup';
 /** A second `--disable-features` would replace Playwright's own list, so this script extends that. */
