@@ -17,6 +17,7 @@ import { Traffic } from '../sharing/traffic.js';
 import { bounded, ignore, unload, withPage } from '../tabs.js';
 import type { StorageState } from '../types.js';
 import { focusPage, lastTabClosed, startPrivate } from './chromium.js';
+import { ContactedHosts } from './login-hosts.js';
 import { LastKnown } from './login-last-known.js';
 import type { RemotePerson } from './login-remote.js';
 import { Trail } from './login-trail.js';
@@ -57,6 +58,8 @@ export interface Found extends Reading {
   bound: string[];
   /** The hosts that a new window has sent requests to. The stored login of other hosts stays. */
   requested?: string[];
+  /** The hosts that the pages of a new window's sign-in have contacted, also for images and the like. */
+  contacted?: string[];
   /** The origins whose servers have received an authorization code. */
   redeemers?: string[];
   /** The origins of inner frames that have a token, and whether a tab may have shown their site, too. */
@@ -191,6 +194,7 @@ export async function observe(context: BrowserContext, url: string, options: Win
   await mirror(context, { everywhere: true });
   const secrets = await watchSecretFields(context, options.hasSignedOn);
   const [traffic, trail] = [new Traffic(), new Trail(context, siteAt(url))];
+  const hosts = new ContactedHosts(context);
   passRequests(context, traffic);
   const [requests, known, page] = [traffic.record(context), new LastKnown(context), await context.newPage()];
   const [closed, proving] = [lastTabClosed(context), new Set<string>()];
@@ -237,8 +241,11 @@ export async function observe(context: BrowserContext, url: string, options: Win
     : otherTabs.map((tab) => tab.url()).findLast((it) => siteAt(it) === siteAt(url));
   const ending = last === undefined ? undefined : { url: last, isPosted: trail.isPosted(last) };
   const passed = shown && trail.sitesOf(shown);
+  // The cluster must not learn what else the person has opened in the window, such as a mailbox.
+  const contacted = hosts.from([siteAt(url), ...trail.sitesOf(page), ...(passed ?? [])]);
   const { visited, requested: urls, redeemers } = seenIn(requests);
   const requested = [...new Set(urls.map(hostOf))];
+  const fromRequests = { requested, contacted, redeemers };
   const framed = framesWithoutToken(await askFrames(context, READ_FRAME), EMPTY_STATE)
     .map((origin) => ({ origin, wasShown: visited.map(siteAt).includes(siteAt(origin)) }));
   // A page that goes on running could spend the token that is saved.
@@ -251,13 +258,13 @@ export async function observe(context: BrowserContext, url: string, options: Win
     const cause = context.browser()?.isConnected() ? 'the storage could not be read' : 'the browser has ended early';
     const doubt = `${cause}, so the login may lack its last changes and its IndexedDB, or be bound to this device`;
     const state = known.over((await options.stored()).state);
-    return { state: { ...state, browserContext }, seen: [], warnings: [], bound, doubt, requested, redeemers };
+    return { state: { ...state, browserContext }, seen: [], warnings: [], bound, doubt, ...fromRequests };
   }
   const missed = options.remote ? 'the login was not confirmed by' : 'the window was closed before it showed';
   const doubt = required && !shown ? `${missed} ${described(required)}` : undefined;
   const state = { ...reading.state, browserContext };
   const isConfirmed = Boolean(shown);
-  return { ...reading, state, bound, doubt, window, isConfirmed, framed, requested, redeemers, ending, passed };
+  return { ...reading, state, bound, doubt, window, isConfirmed, framed, ending, passed, ...fromRequests };
 }
 
 /** Opens a window, waits for the person, and ends the browser. */

@@ -204,6 +204,8 @@ export async function logInByHand(
   ]);
   await noteRedeemed(api, state, found.redeemers ?? []);
   await remember(api, { found, start: home, until, sites, version, before: stored.sites });
+  // In a hosted browser, the worker reports them from outside the sandbox.
+  if (found.contacted && !remote) await api.reportHosts(found.contacted).catch(ignore);
   if (!found.isConfirmed) warnings.push('The login is unconfirmed, so try it. Only --until confirms a login.');
   // The page has shown that it needs no state of its own.
   const isStateless = (site: string) =>

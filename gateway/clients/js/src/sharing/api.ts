@@ -20,6 +20,8 @@ import type { Health, Report } from './types.js';
 const PATIENCE_MS = 60_000;
 const PAUSE_MS = 500;
 const MAX_LOADS = 3;
+/** A person waits for the report of hosts, whose loss costs only a proposal. */
+const HOSTS_TIMEOUT_MS = 5_000;
 const MAX_URL_CHARACTERS = 512;
 /** The server counts a call with this header as coordination, not as one of the tenant's daily calls. */
 export const ROTATION = { Prefer: 'rotation' };
@@ -314,6 +316,12 @@ export class SessionApi {
       if (!(inferred ? hasCode(error, 'invalid_request') : lacksField(error))) throw error;
       return inferred ? this.inspect() : send(plain);
     });
+  }
+
+  /** Has the console propose the hosts that a sign-in has contacted. An older server refuses it. */
+  async reportHosts(contacted: string[]): Promise<void> {
+    const signal = AbortSignal.timeout(HOSTS_TIMEOUT_MS);
+    await this.#send({ method: 'POST', path: '/hosts', json: { contacted }, isRepeatable: true, signal }, 0);
   }
 
   /** The sites, with the stored answers of one after a generation. */
