@@ -2,6 +2,8 @@
 
 import { invalid } from './errors.js';
 
+const BODY_TYPES = ['String', 'ArrayBuffer', 'URLSearchParams', 'FormData', 'Blob', 'File'];
+
 export const KINDS = {
   'a string': (value: unknown) => typeof value === 'string',
   'a number': (value: unknown) => typeof value === 'number',
@@ -14,6 +16,9 @@ export const KINDS = {
   'a URL or an object with `server`': (value: unknown) =>
     typeof value === 'string' ? value.trim() !== '' : typeOf(value) === 'Object' && 'server' in Object(value),
   'an AbortSignal': (value: unknown) => typeOf(value) === 'AbortSignal',
+  'an object, a list of pairs or Headers': (value: unknown) => ['Object', 'Array', 'Headers'].includes(typeOf(value)),
+  'a string, bytes, URLSearchParams, FormData or a Blob': (value: unknown) =>
+    ArrayBuffer.isView(value) || BODY_TYPES.includes(typeOf(value)),
 };
 const FORMATS = ['playwright', 'puppeteer', 'selenium', 'cdp', 'netscape', 'cookie-header', 'psp'];
 const LOAD = { format: FORMATS, url: 'a string', playwrightVersion: 'a string' } as const;
@@ -36,11 +41,16 @@ export const OPTIONS = {
   update: UPDATE,
   list: { tag: 'a string', site: 'a string', health: ['ok', 'ends_soon', 'needs_login', 'unknown'] },
   watch: { since: 'a string', health: 'true or false', signal: 'an AbortSignal' },
-  createKey: { role: ['reader', 'member'], expiresInSeconds: 'a number' },
+  createKey: { role: ['reader', 'member', 'agent'], expiresInSeconds: 'a number' },
   cookieJar: { create: 'true or false' },
   connect: {
     url: 'a string', create: 'true or false', proxy: 'a URL or an object with `server`', viewport: 'an object',
     locale: 'a string', timezoneId: 'a string', idleSeconds: 'a number', allSites: 'true or false',
+  },
+  fetch: {
+    method: 'a string', headers: 'an object, a list of pairs or Headers',
+    body: 'a string, bytes, URLSearchParams, FormData or a Blob', redirect: ['follow', 'manual'],
+    signal: 'an AbortSignal',
   },
   analytics: DAYS,
   analyticsCsv: DAYS,
@@ -50,7 +60,7 @@ export const OPTIONS = {
   report: { site: 'a string', status: ['ok', 'needs_login', 'unknown'], version: 'a string', url: 'a string' },
 } satisfies Record<string, Rules>;
 /** The options for which null stands for the default. */
-const NULLABLE = ['version'];
+const NULLABLE = ['version', 'body'];
 
 /** Errors show this in place of a value, which may be a secret. */
 export function typeOf(value: unknown): string {

@@ -25,8 +25,12 @@ const RETRIED = new Set([408, 429, 500, 502, 503, 504, 507]);
 const MAYBE_APPLIED = new Set([500, 502, 504]);
 /** How long a gateway waits for a hosted browser. */
 const BROWSER_WAIT_MS = 120_000;
+/** A request to a site takes up to two minutes, after up to 30 s for a browser. */
+const SITE_WAIT_MS = 150_000;
 /** The cluster has already waited or tried, and each further start would be billed. */
-const BROWSER_REFUSALS = new Set(['no_worker', 'browser_failed', 'browser_limit']);
+const BROWSER_REFUSALS = new Set(['no_worker', 'browser_failed', 'browser_limit', 'site_failed']);
+const MAY_HAVE_BEEN_APPLIED = 'The write may have been applied: read the session to find out.';
+const MAY_HAVE_REACHED_SITE = 'The site may have acted on the request, so it was not retried.';
 
 /** Whether another attempt can help. A wrong password is not repeated: a proxy may lock the account. */
 export function isRetried({ code, status = 0, retryAfter = 0 }: PSPError): boolean {
@@ -37,6 +41,12 @@ export function isRetried({ code, status = 0, retryAfter = 0 }: PSPError): boole
 
 function isOutage(error: PSPError): boolean {
   return [503, 504].includes(error.status ?? 0) && !hasCode(error, 'unexpected_answer', 'upgrading', 'overloaded');
+}
+
+/** Whether an error shows that no site has received the request. A proxy's 503 does not. */
+function isBeforeSite({ code, status, outcomeUnknown }: PSPError): boolean {
+  if (code === 'unreachable') return !outcomeUnknown;
+  return status === 429 || (status === 503 && code !== 'unexpected_answer');
 }
 
 /** What all requests of a client share. */
@@ -93,7 +103,7 @@ export class Attempts {
     this.#name = request.name ?? request.id ?? '';
     this.#isWrite = request.method !== 'GET';
     this.#isLockWait = request.method === 'POST' && request.path === '/lock';
-    this.#key = this.#isWrite && !request.isRepeatable ? randomUUID() : undefined;
+    this.#key = this.#isWrite && !request.isRepeatable && !request.reachesSite ? randomUUID() : undefined;
     // A known leader comes first, if another attempt can follow.
     this.#leader = cluster.attempts > 1 ? cluster.leaders.get(this.#name) : undefined;
   }
@@ -178,6 +188,7 @@ export class Attempts {
     // If many nodes are silent, the cluster is probably slow, and more attempts would add to its load.
     const delayMs = (RACE_DELAY_MS + bytes / UPLOAD_BYTES_PER_MS) * Math.max(1, this.#running.size - 2);
     this.#dueAt = mayRace ? performance.now() + delayMs + (this.#request.waitMs ?? 0) : Infinity;
+    if (this.#request.reachesSite) attempt.timeoutMs = timeoutMs + SITE_WAIT_MS;
     if (this.#request.waitsForBrowser) {
       attempt.timeoutMs = timeoutMs + BROWSER_WAIT_MS;
       // Only the attempts of `connect` share their result.
@@ -212,17 +223,19 @@ export class Attempts {
     // Unlike a node, a proxy also answers 503 after it has passed the request on.
     this.#maybeApplied ||= error.outcomeUnknown || (isStranger && status >= 500) ||
       (MAYBE_APPLIED.has(status) && !BROWSER_REFUSALS.has(code));
+    const endsHere = this.#request.reachesSite === true && !isBeforeSite(error);
+    this.#maybeApplied ||= endsHere && (status >= 500 || code === 'credential_shown');
     this.#wasSent ||= error.outcomeUnknown || code !== 'unreachable';
     this.#sawOutage ||= isOutage(error);
     if (this.#isFinal) return;
     // An attempt that the client has added by itself must not fail the request for reasons of its own.
     const isExtra = earlier.length > 0 || attempt.isFollowing || !endpoints.given.includes(attempt.node);
-    const isExcused = isStranger ? isExtra && status !== 407 : status === 429 && earlier.length > 0;
+    const isExcused = !endsHere && (isStranger ? isExtra && status !== 407 : status === 429 && earlier.length > 0);
     if (isExcused) this.#excused = error;
     // What a node said tells more than the silence of another one.
     else if (error.status !== undefined || this.#error?.status === undefined) this.#error = error;
     const isRepeatable = !this.#isWrite || this.#key || this.#request.isRepeatable;
-    this.#isFinal = !(isRetried(error) || isExcused) || (this.#maybeApplied && !isRepeatable);
+    this.#isFinal = endsHere || !(isRetried(error) || isExcused) || (this.#maybeApplied && !isRepeatable);
     if (this.#isFinal) {
       // Another attempt of a write may be about to report that it was applied.
       this.#dueAt = performance.now() + (this.#isWrite ? RACE_DELAY_MS : 0);
@@ -241,9 +254,12 @@ export class Attempts {
     const nodes = `${this.#tried.size} of ${this.#cluster.endpoints.order.length} nodes`;
     error.outcomeUnknown = this.#isUncertain && this.#isWrite;
     if (this.#count > 1) amend(error, `Tried ${this.#count} times on ${nodes}.`);
-    if (error.outcomeUnknown) amend(error, 'The write may have been applied: read the session to find out.');
+    const { reachesSite } = this.#request;
+    if (error.outcomeUnknown) amend(error, reachesSite ? MAY_HAVE_REACHED_SITE : MAY_HAVE_BEEN_APPLIED);
     else if (!this.#wasSent) amend(error, 'Nothing was sent.');
-    else if (this.#isWrite && error.code === 'unexpected_answer') amend(error, 'This request changed nothing.');
+    else if (this.#isWrite && !reachesSite && error.code === 'unexpected_answer') {
+      amend(error, 'This request changed nothing.');
+    }
     return error;
   }
 }

@@ -93,8 +93,11 @@ export type WatchEvent =
 
 /** The settings of `createKey`. */
 export interface KeyOptions {
-  /** A `reader` loads. A `member` also saves, locks and deletes, and so can call `use`. Default: `reader`. */
-  role?: 'reader' | 'member';
+  /**
+   * A `reader` loads. A `member` also saves, locks and deletes, and so can call `use`. An `agent` cannot read the
+   * login, and uses it only through `fetch` and the page tools. Default: `reader`.
+   */
+  role?: 'reader' | 'member' | 'agent';
   /** At most a day. Default: 900. */
   expiresInSeconds?: number;
 }

@@ -11,8 +11,9 @@ import { invalid, members, unexpected } from './errors.js';
 import { etagOf, get, playwrightVersion, put, strings } from './forms.js';
 import type { Activity, Changes, RollbackOptions, RolledBack, StoredVersion } from './history-types.js';
 import { bodyWith, changesRequest, rollbackRequest, versionsIn } from './history.js';
+import { fetchWithLogin } from './hosted-fetch.js';
 import type {
-  CheckSchedule, Checked, ConnectOptions, HostedBrowser, ProxyOptions, StoredProxy,
+  CheckSchedule, Checked, ConnectOptions, FetchOptions, FetchResponse, HostedBrowser, ProxyOptions, StoredProxy,
 } from './hosted-types.js';
 import {
   TabGroup, checkKnowsProxies, closeAfter, getProxy, getSchedule, runCheck, setProxy, setSchedule,
@@ -114,6 +115,19 @@ export class PSP {
     const hosted = new TabGroup(this.#transport, name, options, (warnings) => this.#warn(name, warnings));
     await hosted.reconnect();
     return work ? closeAfter(hosted, work) : hosted;
+  }
+
+  /**
+   * Sends one HTTP request with a login's cookies, from a browser that the cluster hosts, and shares what the site
+   * rotates. As with the standard `fetch`, a site's error status is a response. A request that may have reached the
+   * site is never retried. It works with an `agent` key, and the browser's minutes are billed.
+   */
+  async fetch(name: string, url: string | URL, options: FetchOptions = {}, ...more: never[]): Promise<FetchResponse> {
+    checkName(name);
+    checkOptionsOf('fetch', options, more);
+    const response = await fetchWithLogin(this.#transport, name, url, options);
+    if (response.needsLogin) this.#warn(name, [response.needsLogin]);
+    return response;
   }
 
   /**
@@ -277,7 +291,7 @@ export class PSP {
     return catalog.createKey(this.#transport, name, options);
   }
 
-  /** The cookies of a login, for `fetch`. With `create`, a free name gives an empty jar in place of an error. */
+  /** The cookies of a login, for your own `fetch`. With `create`, a free name gives an empty jar, not an error. */
   async cookieJar(name: string, options: { create?: boolean } = {}, ...more: never[]): Promise<CookieJar> {
     checkName(name);
     checkOptionsOf('cookieJar', options, more);

@@ -104,3 +104,26 @@ export interface CheckSchedule {
   /** True while no scheduled check runs, because the operator has not resumed them after a restore. */
   paused?: boolean;
 }
+
+/** The settings of `fetch`. They mean what they mean for the standard `fetch`. */
+export interface FetchOptions {
+  /** GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS. Default: GET. */
+  method?: string;
+  /** The browser sets `Cookie`, `Host`, `User-Agent` and `Accept-Encoding` itself, and drops `Range`. */
+  headers?: RequestInit['headers'];
+  /** The whole request has at most 1 MiB as JSON, in which a binary body is in Base64. */
+  body?: string | ArrayBuffer | Uint8Array | URLSearchParams | FormData | Blob | null;
+  /** With `manual`, the result is the redirect itself. Default: `follow`, up to 10 times. */
+  redirect?: 'follow' | 'manual';
+  /** Ends the wait. The site may still receive the request. */
+  signal?: AbortSignal;
+}
+
+/**
+ * A site's response, without `Set-Cookie` and with the login's credentials redacted. `url` is the address after the
+ * last redirect. The body has at most 4 MiB, and text is in UTF-8 whatever `Content-Type` says.
+ */
+export interface FetchResponse extends Response {
+  /** Set while the login needs a person: says so, with the link to the console. It is also a warning. */
+  readonly needsLogin?: string;
+}

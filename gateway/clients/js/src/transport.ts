@@ -14,6 +14,7 @@ import { noteKeyExpiry } from './key-expiry.js';
 import { Leaders } from './leaders.js';
 import { reach, unreachable } from './network.js';
 import { proxyFor } from './proxies.js';
+import { ignore } from './tabs.js';
 import type { Options } from './types.js';
 import { USER_AGENT } from './version.js';
 
@@ -23,7 +24,7 @@ const TIMEOUT_MS = 70_000;
 export const MAX_ANSWER_BYTES = 256 * 1024 * 1024;
 /** The longest time that Node's timers take. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
-const WITHOUT_LOCK = ['/undelete', '/keys', '/connect', '/check'];
+const WITHOUT_LOCK = ['/undelete', '/keys', '/connect', '/check', '/fetch'];
 /** With any other handling of redirects, `fetch` keeps a copy of the whole stream. */
 const STREAMING = { duplex: 'half', redirect: 'error', window: null } as const;
 
@@ -49,6 +50,8 @@ export interface Request {
   failsFast?: boolean;
   /** The node is silent while a hosted browser starts or works. */
   waitsForBrowser?: boolean;
+  /** A hosted browser sends it on to a site. It is retried only if it cannot have got that far. */
+  reachesSite?: boolean;
   /** How long the node may be silent by design, because the request waits for an event. */
   waitMs?: number;
   /** Called when an attempt has failed or is overdue, and another one begins. */
@@ -152,7 +155,11 @@ export class Transport implements Cluster {
   async #send(request: Request): Promise<Answer> {
     const attempts = new Attempts(this, request);
     const running = new Map<Attempt, { abort: AbortController; end: Promise<[Attempt, Answer | PSPError]> }>();
-    const aborted = request.signal ? [once(request.signal, 'abort').then(() => undefined)] : [];
+    // A signal may serve many requests, so each removes its listener.
+    const listening = request.signal && new AbortController();
+    const aborted = request.signal
+      ? [once(request.signal, 'abort', { signal: listening?.signal }).then(ignore, ignore)]
+      : [];
     try {
       for (let begun = 0; ;) {
         request.signal?.throwIfAborted();
@@ -171,6 +178,7 @@ export class Transport implements Cluster {
         return answer;
       }
     } finally {
+      listening?.abort();
       for (const { abort } of running.values()) abort.abort();
       void this.#endpoints.probe();
     }

@@ -1,7 +1,11 @@
-"""`connect` and the cluster's checks against scripted servers. tests/guides.test.mjs runs them with a real worker."""
+"""`connect`, `fetch` and the cluster's checks against scripted servers.
+
+tests/guides.test.mjs and tests/hosted/package-fetch.test.mjs run them with a real worker.
+"""
 
 import asyncio
 from pathlib import Path
+from typing import Any
 
 import pytest
 from conftest import KEY, MakeClient, MakeNode, Reply
@@ -110,3 +114,57 @@ def test_a_schedule_is_set_read_and_ended(node: MakeNode, client: MakeClient) ->
 def test_a_schedule_says_that_it_is_paused(node: MakeNode, client: MakeClient) -> None:
     only = node(Reply(200, {"everySeconds": 300, "next": "b", "last": None, "inconclusive": 0, "paused": True}))
     assert client(only).get_schedule("shop").paused
+
+
+SITE = "https://shop.example/"
+FETCHED = {"url": SITE, "status": 201, "headers": {"x-city": "Zürich"}, "body": "done", "encoding": "utf8"}
+
+
+@pytest.mark.parametrize("reply", [refused(503, "unavailable"), refused(429, "too_many_requests")])
+def test_fetch_tries_another_node_if_nothing_was_sent(node: MakeNode, client: MakeClient, reply: Reply) -> None:
+    response = client(node(reply), node(Reply(200, FETCHED))).fetch("shop", SITE, method="POST")
+    assert (response.status, response.text, response.headers["X-City"]) == (201, "done", "Zürich")
+
+
+@pytest.mark.parametrize(
+    "reply",
+    [
+        refused(500, "internal"),
+        refused(502, "browser_failed"),
+        refused(504, "timeout"),
+        refused(403, "credential_shown"),
+        Reply(503, "A proxy's page"),
+        "reset",
+        "cut",
+    ],
+)
+def test_fetch_repeats_nothing_that_the_site_may_have(node: MakeNode, client: MakeClient, reply: Reply | str) -> None:
+    first, other = node(reply), node(Reply(200, FETCHED))
+    with pytest.raises(PSPError, match="may have acted on the request") as raised:
+        client(first, other).fetch("shop", SITE)
+    assert (raised.value.outcome_unknown, len(first.requests), other.requests) == (True, 1, [])
+
+
+def test_a_slow_fetch_is_neither_timed_out_nor_raced(node: MakeNode, client: MakeClient) -> None:
+    slow, other = node(Reply(200, FETCHED, delay=1.3)), node("reset")
+    assert client(slow, other, timeout=1).fetch("shop", SITE).ok
+    assert not other.requests
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"json": {}}, "GET request cannot have a body"),
+        ({"content": "a", "json": {}}, "exclude each other"),
+        ({"content": {"item": "tea"}}, "text or bytes"),
+        ({"data": "item=tea"}, "a mapping"),
+        ({"json": {"secret": object()}}, "cannot be encoded"),
+        ({"headers": {"Authorization": ["secret"]}}, "cannot be encoded"),
+    ],
+)
+def test_fetch_refuses_wrong_arguments(node: MakeNode, options: dict[str, Any], message: str) -> None:
+    only = node(Reply(200, FETCHED))
+    with pytest.raises(PSPError, match=message) as raised:
+        PSP(only.url, api_key=KEY).fetch("shop", SITE, **options)
+    assert "secret" not in str(raised.value)
+    assert not only.requests

@@ -8,6 +8,7 @@ from ._client import PSP
 from ._errors import NotLoggedInError, PSPError, PSPWarning, SessionNotFoundError, VersionMismatchError
 from ._history_types import Activity, By, ChangedEntry, Changes, RolledBack, SiteChanges, StoredVersion
 from ._hosted import AsyncHostedBrowser, Captured, HostedBrowser, HostedDownload
+from ._hosted_fetch import FetchResponse
 from ._jar import AsyncCookieJar, CookieJar, JarSaved
 from ._types import Format, Health, HeldLock, Loaded, LockOptions, Reported, Saved, SaveFormat
 
@@ -28,6 +29,7 @@ __all__ = [
     "Checked",
     "CookieJar",
     "Expiry",
+    "FetchResponse",
     "Format",
     "Health",
     "HeldLock",

@@ -3,14 +3,15 @@
 from collections.abc import AsyncGenerator, Generator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from functools import cached_property
-from typing import Literal
+from typing import Any, Literal
 
-from . import _catalog, _checks, _login_proxy
+from . import _catalog, _checks, _hosted_fetch, _login_proxy
 from ._attach import drive
 from ._base import Base
 from ._catalog_types import Expiry, SessionKey, Status, Summary, Updated, WatchEvent
 from ._checks import Checked, CheckSchedule
 from ._hosted import AsyncHostedBrowser, ConnectOptions, HostedBrowser, TabGroup
+from ._hosted_fetch import FetchResponse, SiteRequest
 from ._jar import AsyncCookieJar, CookieJar, open_jar
 from ._login_proxy import Proxy
 from ._sharing.client import Sharing
@@ -62,9 +63,13 @@ class CatalogClient(Base):
         return Watch(self._cluster, name, since=since, health=health, timeout=timeout).events()
 
     def create_key(
-        self, name: str, *, role: Literal["reader", "member"] = "reader", expires_in_seconds: int = 900
+        self, name: str, *, role: Literal["reader", "member", "agent"] = "reader", expires_in_seconds: int = 900
     ) -> SessionKey:
-        """Makes an API key that opens only this login, for at most a day. A "member" also saves, locks and deletes."""
+        """Makes an API key that opens only this login, for at most a day.
+
+        A "reader" loads. A "member" also saves, locks and deletes. An "agent" cannot read the login, and uses it only
+        through `fetch` and the page tools.
+        """
         return drive(_catalog.create_key(self._sharing, name, role, expires_in_seconds))
 
     def connect(
@@ -98,6 +103,47 @@ class CatalogClient(Base):
         """
         options = ConnectOptions(url, create, proxy, viewport, locale, timezone_id, idle_seconds, all_sites)
         return Blocking(TabGroup(self._sharing, name, options).open(HostedBrowser))
+
+    def fetch(
+        self,
+        name: str,
+        url: str,
+        *,
+        method: str = "GET",
+        params: Mapping[str, Any] | None = None,
+        headers: Mapping[str, str] | None = None,
+        content: str | bytes | None = None,
+        data: Mapping[str, Any] | None = None,
+        json: object = None,
+        follow_redirects: bool = True,
+    ) -> FetchResponse:
+        """Sends one HTTP request with a login's cookies, from a browser that the cluster hosts.
+
+        Agents share what the site rotates. A site's error status is a response, and raises nothing. A request that may
+        have reached the site is never retried. It works with an "agent" key, and the browser's minutes are billed.
+
+        Args:
+            name: The name of the login.
+            url: An http or https address.
+            method: GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS.
+            params: Fields that are added to the URL's query.
+            headers: The browser sets `Cookie`, `Host`, `User-Agent` and `Accept-Encoding` itself, and drops `Range`.
+            content: The body. The whole request has at most 1 MiB as JSON, in which a binary body is in Base64.
+            data: The fields of a form, as the body.
+            json: A value that is sent as JSON, as the body.
+            follow_redirects: Whether it follows up to 10 redirects. Otherwise the result is the redirect itself.
+        """
+        request = SiteRequest(
+            url=url,
+            method=method,
+            params=params,
+            headers=headers,
+            content=content,
+            data=data,
+            json=json,
+            follow_redirects=follow_redirects,
+        )
+        return drive(_hosted_fetch.fetch(self._sharing, name, request))
 
     def set_proxy(self, name: str, proxy: Proxy | None) -> str | None:
         """Stores the proxy that all hosted browsers of a login use: for agents, checks and "Log in again".
@@ -181,9 +227,13 @@ class AsyncCatalogClient(Base):
         return Watch(self._cluster, name, since=since, health=health, timeout=timeout).events_async()
 
     async def create_key(
-        self, name: str, *, role: Literal["reader", "member"] = "reader", expires_in_seconds: int = 900
+        self, name: str, *, role: Literal["reader", "member", "agent"] = "reader", expires_in_seconds: int = 900
     ) -> SessionKey:
-        """Makes an API key that opens only this login, for at most a day. A "member" also saves, locks and deletes."""
+        """Makes an API key that opens only this login, for at most a day.
+
+        A "reader" loads. A "member" also saves, locks and deletes. An "agent" cannot read the login, and uses it only
+        through `fetch` and the page tools.
+        """
         return await _catalog.create_key(self._sharing, name, role, expires_in_seconds)
 
     def connect(
@@ -217,6 +267,47 @@ class AsyncCatalogClient(Base):
         """
         options = ConnectOptions(url, create, proxy, viewport, locale, timezone_id, idle_seconds, all_sites)
         return TabGroup(self._sharing, name, options).open(AsyncHostedBrowser)
+
+    async def fetch(
+        self,
+        name: str,
+        url: str,
+        *,
+        method: str = "GET",
+        params: Mapping[str, Any] | None = None,
+        headers: Mapping[str, str] | None = None,
+        content: str | bytes | None = None,
+        data: Mapping[str, Any] | None = None,
+        json: object = None,
+        follow_redirects: bool = True,
+    ) -> FetchResponse:
+        """Sends one HTTP request with a login's cookies, from a browser that the cluster hosts.
+
+        Agents share what the site rotates. A site's error status is a response, and raises nothing. A request that may
+        have reached the site is never retried. It works with an "agent" key, and the browser's minutes are billed.
+
+        Args:
+            name: The name of the login.
+            url: An http or https address.
+            method: GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS.
+            params: Fields that are added to the URL's query.
+            headers: The browser sets `Cookie`, `Host`, `User-Agent` and `Accept-Encoding` itself, and drops `Range`.
+            content: The body. The whole request has at most 1 MiB as JSON, in which a binary body is in Base64.
+            data: The fields of a form, as the body.
+            json: A value that is sent as JSON, as the body.
+            follow_redirects: Whether it follows up to 10 redirects. Otherwise the result is the redirect itself.
+        """
+        request = SiteRequest(
+            url=url,
+            method=method,
+            params=params,
+            headers=headers,
+            content=content,
+            data=data,
+            json=json,
+            follow_redirects=follow_redirects,
+        )
+        return await _hosted_fetch.fetch(self._sharing, name, request)
 
     async def set_proxy(self, name: str, proxy: Proxy | None) -> str | None:
         """Stores the proxy that all hosted browsers of a login use: for agents, checks and "Log in again".

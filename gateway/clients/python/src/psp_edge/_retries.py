@@ -38,7 +38,9 @@ _RETRIED = {408, 429, 500, 502, 503, 504, 507}
 _MAYBE_APPLIED = {500, 502, 504}
 _BROWSER_WAIT = 120.0
 """How long a gateway waits for a hosted browser."""
-_BROWSER_REFUSALS = {"no_worker", "browser_failed", "browser_limit"}
+_SITE_WAIT = 150.0
+"""A request to a site takes up to two minutes, after up to 30 s for a browser."""
+_BROWSER_REFUSALS = {"no_worker", "browser_failed", "browser_limit", "site_failed"}
 """The cluster has already waited or tried, and each further start would be billed."""
 _NO_OUTAGE = {"unexpected_answer", "upgrading", "overloaded"}
 
@@ -70,6 +72,8 @@ class Request:
     """Does not wait for the end of an outage."""
     waits_for_browser: bool = False
     """The node is silent while a hosted browser starts or works."""
+    reaches_site: bool = False
+    """A hosted browser sends it on to a site. It is retried only if it cannot have got that far."""
 
 
 class Cluster:
@@ -122,6 +126,13 @@ def is_retried(error: PSPError) -> bool:
     return error.code in ("unreachable", "body_incomplete") or error.status in _RETRIED
 
 
+def _is_before_site(error: PSPError) -> bool:
+    """Whether an error shows that no site has received the request. A proxy's 503 does not."""
+    if error.code == "unreachable":
+        return not error.outcome_unknown
+    return error.status == 429 or (error.status == 503 and error.code != "unexpected_answer")
+
+
 @dataclass(eq=False, repr=False)
 class Attempt:
     """One try at one node."""
@@ -148,7 +159,8 @@ class Attempts:
         self._leader = cluster.leaders.get(request.name) if cluster.attempts > 1 else None
         self._is_write = request.method != "GET"
         self._is_lock_wait = (request.method, request.path) == ("POST", "/lock")
-        self._key = (request.idempotency_key or str(uuid.uuid4())) if self._is_write else None
+        takes_key = self._is_write and not request.reaches_site
+        self._key = (request.idempotency_key or str(uuid.uuid4())) if takes_key else None
         self._start = self._due_at = time.monotonic()
         self._running: list[Attempt] = []
         self._tried: dict[str, int] = {}
@@ -230,6 +242,8 @@ class Attempts:
         timeout = min(_FIRST_TIMEOUT, cluster.timeout) if hurries else cluster.timeout
         if request.waits_for_browser:
             timeout = cluster.timeout + _BROWSER_WAIT
+        if request.reaches_site:
+            timeout = cluster.timeout + _SITE_WAIT
         route = request.api or f"/sessions/{request.id or '@' + request.name}{request.path or request.route}"
         attempt = Attempt(node, f"{node}/api/v2{route}", headers, timeout, self._is_uncertain, is_following)
         self._running.append(attempt)
@@ -288,6 +302,8 @@ class Attempts:
         )
         # Unlike a node, a proxy also answers 503 after it has passed the request on.
         self._maybe_applied |= is_stranger and (error.status or 0) >= 500
+        ends_here = self._request.reaches_site and not _is_before_site(error)
+        self._maybe_applied |= ends_here and ((error.status or 0) >= 500 or error.code == "credential_shown")
         self._was_sent |= error.outcome_unknown or error.code != "unreachable"
         self._saw_outage |= error.status in (503, 504) and error.code not in _NO_OUTAGE
         if self._is_final:
@@ -295,13 +311,13 @@ class Attempts:
         # An attempt that the client has added by itself must not fail the request for reasons of its own.
         is_extra = earlier or attempt.is_following or attempt.node not in self._cluster.endpoints.given
         is_excused = (is_extra and error.status != 407) if is_stranger else (earlier and error.status == 429)
-        if is_excused:
+        if is_excused and not ends_here:
             self._excused = error
         # What a node said tells more than the silence of another one.
         elif error.status is not None or self._error is None or self._error.status is None:
             self._error = error
         could_apply_twice = self._is_write and self._maybe_applied and not self._key
-        self._is_final = not (is_retried(error) or is_excused) or could_apply_twice
+        self._is_final = ends_here or not (is_retried(error) or is_excused) or could_apply_twice
         self._due_at = time.monotonic() + self._pause_after(error)
 
     def _pause_after(self, error: PSPError) -> float:
@@ -331,11 +347,14 @@ class Attempts:
         error.outcome_unknown = self._is_uncertain and self._is_write
         if self._count > 1:
             message += f" Tried {self._count} times on {len(self._tried)} of {count} nodes."
-        if error.outcome_unknown:
+        reaches_site = self._request.reaches_site
+        if error.outcome_unknown and reaches_site:
+            message += " The site may have acted on the request, so it was not retried."
+        elif error.outcome_unknown:
             message += " The write may have been applied: read the session to find out."
         elif not self._was_sent:
             message += " Nothing was sent."
-        elif self._is_write and error.code == "unexpected_answer":
+        elif self._is_write and not reaches_site and error.code == "unexpected_answer":
             message += " This request changed nothing."
         error.args = (message,)
         return error
