@@ -325,7 +325,7 @@ test('each method newer than 0.9.0 refuses an unknown option, a wrong type and a
   const psp = client([only]);
   const browser = { newContext: assert.fail };
   const before = { changes: ['1.1'], rollback: ['1.1'], refresh: [assert.fail],
-    lock: [assert.fail], use: [browser, assert.fail], setProxy: [null] };
+    lock: [assert.fail], use: [browser, assert.fail], setProxy: [null], fetch: ['https://shop.example'] };
   const tolerant = ['constructor', 'save', 'load', 'get', 'restore', 'delete'];
   const methods = Object.getOwnPropertyNames(PSP.prototype).filter((name) => ![...tolerant, 'list'].includes(name));
   const isRefused = (call, why) => assert.rejects(async () => call(), { code: 'invalid_argument' }, inspect(why));
