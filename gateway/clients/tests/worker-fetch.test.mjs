@@ -62,7 +62,11 @@ test('a request has the cookies of its host, and follows redirects as a browser 
   const serve = (keys) => createTlsServer(keys, (request, response) => response.end(request.socket.servername));
   const trusted = await listen(t, serve(certificates));
   const untrusted = await listen(t, serve(makeCertificates(folderWith(t), 'DNS:shop.test')));
-  assert.equal((await agent.fetch(`https://shop.test:${trusted.port}`)).json.body, 'shop.test');
+  // In some requests, the handshake's response arrives before the request has its connection.
+  for (let count = 0; count < 20; count++) {
+    const { body, error } = (await agent.fetch(`https://shop.test:${trusted.port}`)).json;
+    assert.equal(body, 'shop.test', error);
+  }
   assert.match((await agent.fetch(`https://cdn.test:${trusted.port}`)).json.error, /altnames/);
   assert.match((await agent.fetch(`https://shop.test:${untrusted.port}`)).json.error, /certificate/);
 
@@ -104,7 +108,9 @@ test('no response reveals a credential, and no request leaves the allowed hosts'
   };
   for (const [url, code] of Object.entries(refused)) {
     assert.equal((await agent.fetch(url)).json.code, code, url);
-    assert.equal((await get(`/redirect?to=${encodeURIComponent(url)}`)).code, code, url);
+    const redirected = await get(`/redirect?to=${encodeURIComponent(url)}`);
+    assert.equal(redirected.code, code, url);
+    assert.match(redirected.error, /^The site has received the request/);
     assert.equal(agent.log.at(-1).outcome, 'refused');
   }
   assert.equal(other.connections, 0);

@@ -35,7 +35,9 @@ test('both official clients fill in a form, each in tabs of its own', ALWAYS, as
     const form = await call('open', { url: `${site.url}/form` });
     await call('type', { ref: refOf(form, 'textbox "Item"'), text: 'teas' });
     await call('press', { key: 'Backspace' });
-    await call('select', { ref: refOf(form, 'combobox "Size"'), values: ['L'] });
+    const size = refOf(form, 'combobox "Size"');
+    assert.match(await fail('select', { ref: size, values: ['l'] }), /no such option/);
+    await call('select', { ref: size, values: ['L'] });
     assert.match(await call('screenshot'), /image\/jpeg/);
     await call('click', { ref: refOf(form, 'link "Help"') });
     await until('the popup is listed', async () => /^2: .*\/help$/m.test(await call('tabs')));

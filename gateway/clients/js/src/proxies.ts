@@ -1,6 +1,6 @@
 // Chooses the environment's proxy for a node, and opens tunnels through it.
 
-import { type IncomingMessage, request as httpRequest } from 'node:http';
+import { type IncomingMessage, type RequestOptions, request as httpRequest } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { BlockList, type Socket, isIP } from 'node:net';
 import { unescape } from 'node:querystring';
@@ -58,12 +58,22 @@ export function openTunnel(proxy: URL, target: string, toProxy?: Socket): Promis
   const servername = isIP(bare(proxy.hostname)) ? '' : proxy.hostname;
   const isSecure = proxy.protocol === 'https:';
   const send = isSecure ? httpsRequest : httpRequest;
-  const createConnection = () =>
-    isSecure ? connectTls({ socket: toProxy, host: bare(proxy.hostname), servername }) : toProxy;
+  const createConnection: RequestOptions['createConnection'] = (_, done) => {
+    if (!isSecure) return toProxy;
+    // Node.js 26 gives up a request whose connection has unread bytes, such as those of a quick proxy's handshake.
+    const secured = connectTls({ socket: toProxy, host: bare(proxy.hostname), servername });
+    secured.once('error', (failure: Error) => { done(failure, secured); });
+    secured.once('secureConnect', () => { done(null, secured); });
+    return undefined;
+  };
   const route = toProxy ? { createConnection } : { agent: false };
   return new Promise((resolve, reject) => {
     const request = send(proxy.origin, { method: 'CONNECT', path: target, headers, servername, ...route });
-    const limit = setTimeout(() => request.destroy(new Error('timed out')), CONNECT_TIMEOUT_MS);
+    const limit = setTimeout(() => {
+      reject(new TunnelError('timed out'));
+      request.destroy();
+      toProxy?.destroy();
+    }, CONNECT_TIMEOUT_MS);
     request.on('error', (failure: NodeJS.ErrnoException) => {
       clearTimeout(limit);
       reject(new TunnelError(failure.code ?? failure.message));

@@ -29,6 +29,16 @@ interface Reply extends SiteResponse {
   body: Promise<Buffer>;
 }
 
+/** The refusal of a redirect must not look like that of a request that was never sent. */
+function checkedRedirect(address: string): URL {
+  try {
+    return checkedUrl(address);
+  } catch (cause) {
+    const { code, message } = CallError.of(cause);
+    throw new CallError(code, `The site has received the request, but its redirect is refused. ${message}`);
+  }
+}
+
 /** Sends the requests of all groups of one browser. */
 export class Fetcher {
   /** A site gets one request at a time. So each has its own turn, also before the engine knows what rotates. */
@@ -68,7 +78,7 @@ export class Fetcher {
     const { request: first, follows } = parseInput(input);
     for (let [request, count] = [first, 0]; count <= MAX_REDIRECTS; count++) {
       Object.assign(trace, { url: request.url, status: undefined });
-      const url = checkedUrl(request.url).href;
+      const url = (count === 0 ? checkedUrl(request.url) : checkedRedirect(request.url)).href;
       const reply = await this.#inOrder(siteAt(url), () => this.#inTurn({ ...request, url }, startBy));
       trace.status = reply.status;
       const { location } = reply.headers;

@@ -25,6 +25,13 @@ const MAX_PAGE_CHARACTERS = 4 * 2 ** 20;
 const READ_TEXT = `[document.documentElement.innerText ?? document.documentElement.textContent,
   ...[...document.querySelectorAll('input:not([type=hidden]), textarea')].map((field) => field.value)].join('\\n')`;
 
+/** Playwright waits for a matching option, and then only says that its time is over. */
+function explainSelection(error: Error): never {
+  if (error.name !== 'TimeoutError') throw error;
+  const advice = 'Give the label of an option exactly as in the snapshot.';
+  throw new CallError('invalid_request', `The list has no such option, or is disabled. ${advice}`);
+}
+
 /** What a tool has produced, before redaction. */
 interface Output {
   text: string;
@@ -109,7 +116,7 @@ export class PageTools {
         );
       }
       if (call.tool === 'click') await element.click(ACTION);
-      else if (call.tool === 'select') await element.selectOption(call.values, ACTION);
+      else if (call.tool === 'select') await element.selectOption(call.values, ACTION).catch(explainSelection);
       else await element.fill(call.text, ACTION);
       if (call.tool === 'type' && call.submit) await element.press('Enter', ACTION);
     }

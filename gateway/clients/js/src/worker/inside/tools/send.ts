@@ -36,7 +36,10 @@ async function connect(url: URL, signal: AbortSignal): Promise<Socket> {
   });
   if (!isSecure) return socket;
   secureContext ??= loadAuthorities();
-  return connectTls({ socket, host, servername: isIP(host) ? undefined : host, secureContext });
+  const secured = connectTls({ socket, host, servername: isIP(host) ? undefined : host, secureContext });
+  // Node.js 26 gives up a request whose connection has unread bytes, such as those of a quick site's handshake.
+  await once(secured.on('error', ignore), 'secureConnect', { signal });
+  return secured;
 }
 
 /** Returns with the response's headers. The signal ends the connection, also while the body is read. */
