@@ -223,7 +223,13 @@ impl Identity {
             Permission::Pay | Permission::Manage => Role::Owner,
         };
         if self.access.role < least {
-            return Err(ApiError::missing_role(&self.access, least));
+            // The advice must not lead to a key that can export logins, where one that cannot would do.
+            let enough = if access == Permission::Browse {
+                Role::Agent
+            } else {
+                least
+            };
+            return Err(ApiError::missing_role(&self.access, enough));
         }
         if access == Permission::Delete && self.access.no_delete {
             let text = "This request deletes a session, or a version of it";

@@ -1,6 +1,6 @@
 //! Reads a login's proxy and allowed hosts, and puts them into an offer to a worker.
 
-use document::sharing::{AllowedHosts, Proxy};
+use document::sharing::{AllowedHosts, BrowsingChange, Proxy};
 use interface::{Failure, NoPermit, ShareOp, WriteOp, WriteOptions, WriteRequest};
 use model::format::Format;
 use model::id::SessionKey;
@@ -49,8 +49,16 @@ impl Settings {
     }
 
     /// Whether the login has a list of allowed hosts.
-    pub(crate) const fn has_host_list(&self) -> bool {
+    pub(super) const fn has_host_list(&self) -> bool {
         self.allowed_hosts.hosts.is_some()
+    }
+
+    /// The changes that give a session these settings.
+    pub(crate) fn into_changes(self) -> [BrowsingChange; 2] {
+        [
+            BrowsingChange::AllowedHosts(self.allowed_hosts.hosts),
+            BrowsingChange::Proxy(self.proxy),
+        ]
     }
 
     /// A person's sign-in starts without the login, and needs hosts that agents must not reach, such as an identity provider.

@@ -32,6 +32,13 @@ struct Offer<'a> {
     options: &'a Value,
 }
 
+/// What a request needs of a browser, beside the login's settings.
+#[derive(Clone, Copy, Default)]
+struct Demands {
+    page_tools: bool,
+    host_list: bool,
+}
+
 /// The session's browser for a purpose. It may still be starting, with the `options` of `connect`.
 pub(crate) async fn browser<'a>(
     app: &'a App,
@@ -39,11 +46,38 @@ pub(crate) async fn browser<'a>(
     purpose: Purpose,
     options: &Value,
 ) -> Result<Remote<'a>, ApiError> {
+    find_or_start(app, key, purpose, options, Demands::default()).await
+}
+
+/// The agents' browser, for page tools and `fetch`. With `needs_list`, the login must have allowed hosts.
+pub(crate) async fn browser_for_calls<'a>(
+    app: &'a App,
+    key: SessionKey,
+    options: &Value,
+    needs_list: bool,
+) -> Result<Remote<'a>, ApiError> {
+    let demands = Demands {
+        page_tools: true,
+        host_list: needs_list,
+    };
+    find_or_start(app, key, Purpose::Agents, options, demands).await
+}
+
+async fn find_or_start<'a>(
+    app: &'a App,
+    key: SessionKey,
+    purpose: Purpose,
+    options: &Value,
+    demands: Demands,
+) -> Result<Remote<'a>, ApiError> {
     let (store, end) = (store(app)?, Instant::now() + QUEUE_TIMEOUT);
     let residency = paying_tenant(app, key.tenant)?.residency;
     let (mut id, mut is_retry) = (0, false);
     loop {
         let (leases, settings) = tokio::try_join!(running(app, key), Settings::load(app, key))?;
+        if demands.host_list && !settings.has_host_list() {
+            return Err(Code::HostsRequired.into());
+        }
         let offer = Offer {
             key,
             settings,
@@ -67,7 +101,9 @@ pub(crate) async fn browser<'a>(
         if std::mem::replace(&mut is_retry, true) {
             sleep(2 * SEARCH_PAUSE).await;
         }
-        let needed = offer.settings.needs(purpose);
+        let mut needed = offer.settings.needs(purpose);
+        // Workers got both in the same release.
+        needed.allowed_hosts |= demands.page_tools;
         if let Some((region, worker)) = choose_worker(app, key, needed, &residency).await? {
             let now = app.clock.now();
             id = rand::random();
@@ -206,14 +242,11 @@ async fn choose_worker(
         may_get_workers |= survey.has_key;
     }
     if has_old_workers {
-        let setting = if needed.proxies {
-            "a proxy"
+        let text = if needed.proxies {
+            "The login has a proxy, which the workers are too old to use: ask the operator to upgrade them"
         } else {
-            "allowed hosts"
+            "The workers are too old for allowed hosts, page tools and fetch: ask the operator to upgrade them"
         };
-        let text = format!(
-            "The login has {setting}, which the workers are too old to use: ask the operator to upgrade them"
-        );
         return Err(ApiError::new(Code::BrowserUnavailable, text));
     }
     if !may_get_workers {

@@ -231,10 +231,10 @@ pub const ROUTES: &[Route] = rows! {
     GET "/api/v2/sessions/{id}/hosts" READ_SESSION Direct by_id!(allowed_hosts::show),
         showHosts "Returns the hosts that the session's hosted browsers may reach, with proposed and refused ones.".console(Free)
         .since(Format::AGENTS).ok(json::<Hosts>);
-    PUT "/api/v2/sessions/{id}/hosts" WRITE_SESSION Direct by_id!(allowed_hosts::set),
+    PUT "/api/v2/sessions/{id}/hosts" WRITE_SESSION Control by_id!(allowed_hosts::set),
         allowHosts "Replaces the allowed hosts, also in running browsers.".console(Counted)
         .since(Format::AGENTS).body(json::<HostsInput>).ok(json::<Hosts>).errors(&[502]);
-    DELETE "/api/v2/sessions/{id}/hosts" WRITE_SESSION Direct by_id!(allowed_hosts::remove),
+    DELETE "/api/v2/sessions/{id}/hosts" WRITE_SESSION Control by_id!(allowed_hosts::remove),
         removeHostList "Removes the list. Browsers then reach every host, and keys with the role `agent` are refused.".console(Counted)
         .since(Format::AGENTS).ok(json::<Hosts>).errors(&[502]);
     POST "/api/v2/sessions/{id}/hosts" WRITE_SESSION Direct by_id!(allowed_hosts::report),

@@ -9,12 +9,13 @@ use interface::{ShareOp, SharingReport};
 use model::date::format_date;
 use serde_json::Value;
 
-use super::target::{input, live_session, waiting};
+use super::target::{input, live_session};
 use crate::browsers::start;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::respond::{Answer, empty};
 use crate::routes::sharing::{carry_out, change_browsing, report_of};
+use crate::tenancy::parse_json;
 
 /// Most characters of an invalid entry that its error repeats.
 const MAX_QUOTE: usize = 100;
@@ -86,7 +87,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, ApiError> {
     Answer::ok(&hosts_of(&report)).send(&call).await
 }
 
-/// Audits and stores a list, and brings it to the running browsers.
+/// Audits and stores a list, and brings it to the running browsers. As a control route, it goes on if the client disconnects.
 async fn replace(call: Call, hosts: Option<Vec<String>>) -> Result<Response, ApiError> {
     let key = live_session(&call).await?;
     let action = if hosts.is_some() {
@@ -98,12 +99,12 @@ async fn replace(call: Call, hosts: Option<Vec<String>>) -> Result<Response, Api
     let admin = call.audited_admin()?;
     let change = BrowsingChange::AllowedHosts(hosts);
     let store = change_browsing(&call.app, &call.caller, key.session, change);
-    let follow = async {
-        admin.grant(key.tenant, action, &target, store).await?;
-        start::follow_settings(&call.app, key, &Value::Null).await
-    };
-    waiting(&call, follow).await?;
-    drop(admin);
+    let stored = admin.grant(key.tenant, action, &target, store).await;
+    // Also after an error, which may hide a stored list.
+    let follow = start::follow_settings(&call.app, key, &Value::Null);
+    let followed = call.without_permit(follow).await;
+    stored?;
+    followed?;
     show(call).await
 }
 
@@ -117,10 +118,15 @@ pub(crate) async fn remove(call: Call) -> Result<Response, ApiError> {
 }
 
 pub(crate) async fn report(mut call: Call) -> Result<Response, ApiError> {
+    let given: Value = input(&mut call).await?;
+    if given.get("hosts").is_some() {
+        let text = "POST changes no list: send `hosts` with the method PUT";
+        return Err(ApiError::new(Code::InvalidRequest, text));
+    }
     let HostReport {
         mut contacted,
         mut refused,
-    } = input(&mut call).await?;
+    } = parse_json(given.to_string().as_bytes())?;
     contacted.truncate(MAX_SEEN_HOSTS);
     refused.truncate(MAX_SEEN_HOSTS);
     let change = BrowsingChange::SeenHosts { contacted, refused };

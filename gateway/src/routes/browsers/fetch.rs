@@ -4,6 +4,7 @@ use api::agents::FetchInput;
 use axum::response::Response;
 use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::page_calls::{self, PageRequest};
 use super::target::session;
@@ -41,12 +42,30 @@ impl From<Failed> for ApiError {
     }
 }
 
+/// Finds the usual mistakes before a browser starts. The browser checks the rest.
+fn parse_input(body: &[u8]) -> Result<FetchInput, ApiError> {
+    let invalid = |text: &'static str| ApiError::new(Code::InvalidRequest, text);
+    let fields: Value = parse_json(body)?;
+    if fields["body"].is_object() || fields["body"].is_array() {
+        return Err(invalid(
+            "`body` must be a string: encode JSON as text first",
+        ));
+    }
+    let mut given: FetchInput = parse_json(body)?;
+    let method = given.method.get_or_insert_with(|| "GET".into());
+    method.make_ascii_uppercase();
+    let has_body = given.body.as_ref().is_some_and(|body| !body.is_empty());
+    if has_body && matches!(method.as_str(), "GET" | "HEAD") {
+        return Err(invalid(
+            "A request with `body` needs a `method` such as POST",
+        ));
+    }
+    Ok(given)
+}
+
 pub(crate) async fn fetch(mut call: Call) -> Result<Response, ApiError> {
     let key = session(&call).await?;
-    let mut given: FetchInput = parse_json(&page_calls::body_of(&mut call).await?)?;
-    if let Some(method) = &mut given.method {
-        method.make_ascii_uppercase();
-    }
+    let given = parse_input(&page_calls::body_of(&mut call).await?)?;
     let request = PageRequest {
         route: "/fetch",
         tool: "fetch".into(),
@@ -58,4 +77,20 @@ pub(crate) async fn fetch(mut call: Call) -> Result<Response, ApiError> {
         return Ok(result.pass_on());
     }
     Err(result.read::<Failed>().await?.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_body_without_a_method_or_as_an_object_is_explained() {
+        let error = |body: &str| parse_input(body.as_bytes()).unwrap_err().text().to_owned();
+        assert!(error(r#"{"url": "http://a.test", "body": "a=1"}"#).contains("`method`"));
+        assert!(
+            error(r#"{"url": "http://a.test", "method": "POST", "body": {}}"#).contains("`body`")
+        );
+        let given = parse_input(br#"{"url": "http://a.test", "method": "post", "body": "a=1"}"#);
+        assert_eq!(given.unwrap().method.as_deref(), Some("POST"));
+    }
 }

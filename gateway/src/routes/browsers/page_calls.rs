@@ -15,7 +15,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use interface::{UseKind, wait_released};
 use model::id::SessionKey;
-use model::shard::browsers::{Lease, Purpose};
+use model::shard::browsers::Lease;
 use model::tenant::Role;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -26,7 +26,6 @@ use super::target::{Group, login_url, take_wait_place, waiting};
 use crate::app::App;
 use crate::auth::Identity;
 use crate::browsers::remote::{self, Remote};
-use crate::browsers::settings::Settings;
 use crate::browsers::start;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
@@ -109,17 +108,21 @@ fn group_number(caller: &Identity) -> u64 {
     u64::from_be_bytes(number).max(1)
 }
 
-/// An agent's key must not get a browser that reaches every host.
-async fn check_host_list(call: &Call, key: SessionKey) -> Result<(), ApiError> {
-    let is_agent = call.caller.access.role == Role::Agent;
-    if !is_agent || Settings::load(&call.app, key).await?.has_host_list() {
-        return Ok(());
+/// The session's browser. An agent's key must not get one that reaches every host.
+async fn find_browser(call: &Call, key: SessionKey, options: &Value) -> Result<Lease, ApiError> {
+    let needs_list = call.caller.access.role == Role::Agent;
+    let found = start::browser_for_calls(&call.app, key, options, needs_list);
+    match waiting(call, found).await {
+        Ok(remote) => Ok(remote.lease),
+        Err(error) if error.code() == Code::HostsRequired => {
+            let text = format!(
+                "A key with the role `agent` needs a login with allowed hosts. Ask an owner or member to choose them at {}",
+                login_url(call, key.session)?
+            );
+            Err(ApiError::new(Code::HostsRequired, text))
+        }
+        Err(error) => Err(error),
     }
-    let text = format!(
-        "A key with the role `agent` needs a login with allowed hosts. Ask an owner or member to choose them at {}",
-        login_url(call, key.session)?
-    );
-    Err(ApiError::new(Code::HostsRequired, text))
 }
 
 /// Carries out a call in the browser of a session that the caller may use. Starts the browser if it must.
@@ -129,11 +132,7 @@ pub(super) async fn run(
     mut request: PageRequest,
 ) -> Result<PageResult, ApiError> {
     let mut options = options_of(call, ConnectInput::default())?;
-    let find_browser = async {
-        check_host_list(call, key).await?;
-        start::browser(&call.app, key, Purpose::Agents, &options).await
-    };
-    let lease = waiting(call, find_browser).await?.lease;
+    let lease = find_browser(call, key, &options).await?;
     options["loginUrl"] = login_url(call, key.session)?.into();
     let options = options.to_string().try_into();
     request
@@ -144,9 +143,7 @@ pub(super) async fn run(
     let app = Arc::clone(&call.app);
     let caller = call.caller.clone();
     let task = call.app.tasks.spawn(async move {
-        let sent = Box::pin(send_and_log(&app, &caller, lease, request));
-        let response = app.cut_off.run_until_cancelled(sent).await;
-        let response = response.ok_or_else(|| may_have_run("The node is stopping"))??;
+        let response = Box::pin(send_and_log(&app, &caller, lease, request)).await?;
         let status = response.headers().get("psp-status");
         let status = status.and_then(|status| StatusCode::from_bytes(status.as_bytes()).ok());
         Ok(PageResult {
@@ -178,7 +175,10 @@ async fn send_and_log(
         number: group_number(caller),
     };
     let pipe = group.remote.reach().await?;
-    let result = send(group, pipe, &request).await;
+    let sent = app.cut_off.run_until_cancelled(send(group, pipe, &request));
+    let result = sent
+        .await
+        .unwrap_or_else(|| Err(may_have_run("The node is stopping")));
     let outcome = match &result {
         Err(error) if error.code().status() < 500 => PageCallOutcome::Refused,
         Ok(_) | Err(_) => PageCallOutcome::Failed,
@@ -228,6 +228,7 @@ fn entry_of(app: &App, caller: &Identity, activity: &Activity) -> PageCall {
     let bounded = |text: &str| text[..text.floor_char_boundary(MAX_TEXT)].to_owned();
     let actor = &caller.access.actor;
     PageCall {
+        id: rand::random(),
         at: app.clock.now(),
         key: actor.key.map(|key| key.0),
         key_name: actor.name.clone(),

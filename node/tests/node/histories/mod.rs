@@ -8,6 +8,7 @@
 //! them.
 
 mod activity;
+mod conflicts;
 mod console;
 mod daily_versions;
 mod expected;

@@ -26,6 +26,10 @@ pub fn site_of(address: &str) -> Option<String> {
 #[must_use]
 pub fn host_rule(text: &str) -> Option<String> {
     let text = text.trim();
+    // In a line of several URLs, all but the first would pass as its path.
+    if text.contains([',', ' ', '\t', '\n']) {
+        return None;
+    }
     let address = text.split_once("://").map_or(text, |(_, rest)| rest);
     let (wildcard, address) = match address.strip_prefix("*.") {
         Some(parent) => ("*.", parent),

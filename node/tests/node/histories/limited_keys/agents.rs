@@ -83,6 +83,7 @@ async fn the_list_outlasts_saves_and_rollbacks_and_reports_only_propose() {
     member.send("PUT /@shop/hosts", &given, 200).await;
     let seen = json!({"refused": ["cdn.test", "www.shop.test"]});
     member.send("POST /@shop/hosts", &seen, 204).await;
+    member.send("POST /@shop/hosts", &given, 400).await;
     let wrong = json!({"hosts": ["a.test, b.test"]});
     let error = member.send("PUT /@shop/hosts", &wrong, 400).await;
     assert!(error["error"].as_str().unwrap().contains("a.test, b.test"));

@@ -318,7 +318,7 @@ impl ShardWriter {
                 report.browsing = Added(table.browsing().map_or_default(Browsing::settings));
             }
             ShareOp::Browsing => {
-                report.browsing = Added(table.browsing().map_or_default(Clone::clone))
+                report.browsing = Added(table.browsing().map_or_default(Clone::clone));
             }
             ShareOp::ChangeBrowsing(change) if !round.is_repeat() => {
                 share = self.change_browsing(round, live, &sealing_key, &mut table, change)?;

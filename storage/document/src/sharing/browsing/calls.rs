@@ -5,7 +5,7 @@ use primitives::time::UnixMillis;
 
 /// Most bytes of a log: about 350 calls. Each save of the login rewrites them.
 pub(super) const MAX_LOG_BYTES: usize = 32 * 1024;
-/// Most stored bytes of a call beside its texts.
+/// The usual stored bytes of a call beside its texts.
 const CALL_BYTES: usize = 32;
 
 /// How a call has ended.
@@ -22,6 +22,8 @@ pub enum CallOutcome {
 /// One call.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
 pub struct PageCall {
+    /// Random. It tells two equal calls from a repeated request to log one.
+    pub id: u32,
     /// When it ended.
     pub at: UnixMillis,
     /// The id of the caller's API key. `None` for the key in the configuration.

@@ -1,3 +1,5 @@
+//! Allowed hosts and the log of calls: their rules and their bounds.
+
 use super::calls::MAX_LOG_BYTES;
 use super::*;
 use crate::site::host_rule;
@@ -14,6 +16,7 @@ fn list(hosts: &[&str]) -> BrowsingChange {
 
 fn call(key: u8, number: u64) -> PageCall {
     PageCall {
+        id: 7,
         at: UnixMillis(number),
         key: Some([key; 8]),
         key_name: "agent".into(),
@@ -52,6 +55,7 @@ fn each_usual_spelling_of_a_host_gives_what_a_browser_asks_for() {
         "*shop.example",
         "*.192.0.2.1",
         "a.example, b.example",
+        "https://a.example/,https://b.example/",
     ] {
         assert_eq!(host_rule(invalid), None, "{invalid}");
     }
@@ -116,7 +120,7 @@ fn only_valid_hosts_outside_the_list_count_as_refused() {
         browsing.note_refusal(&format!("h{number}.example"), NOW);
     }
     assert_eq!(refused_hosts(&browsing).len(), MAX_SEEN_HOSTS);
-    assert_eq!(refused_hosts(&browsing)[0], "h999.example");
+    assert_eq!(refused_hosts(&browsing).first(), Some(&"h999.example"));
 }
 
 #[test]
@@ -139,6 +143,17 @@ fn the_log_keeps_the_newest_calls_and_stays_small() {
     let times: Vec<_> = calls.newest_first().map(|call| call.at.0).collect();
     assert!(times.len() > 350);
     assert!(times.iter().copied().eq((0..=1100).rev().take(times.len())));
+}
+
+#[test]
+fn two_equal_calls_in_one_millisecond_are_both_logged() {
+    let mut log = CallLog::default();
+    log.add(&call(1, 0));
+    log.add(&PageCall {
+        id: 8,
+        ..call(1, 0)
+    });
+    assert_eq!(log.newest_first().count(), 2);
 }
 
 #[test]
