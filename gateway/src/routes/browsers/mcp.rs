@@ -141,8 +141,9 @@ async fn call_tool(
         Err(error) if error.is_our_fault() => Err(error),
         Err(error) => {
             if is_refusal(error.code()) {
-                let (session, code) = (Some(key.session), Some(error.code()));
-                call.app.log_access(&call.caller, session, code);
+                let refusal = Some(error.code());
+                call.app
+                    .log_access(&call.caller, Some(key.session), refusal);
             }
             Ok(tool_error(&id, era, &error))
         }
