@@ -14,7 +14,7 @@
 //! | 14 | pspd 0.9.0 | ledgers in backups, events for the usage sink, outages, keys as seats, late session limits |
 //! | 15 | pspd 0.10.0 | regions' numbers of replicas, outages in invoices, former sessions of names, writes of equal content, tags of creating keys, locks and site tables, lists of versions, ranks for trimming, entropy tables, splits of shards |
 //! | 16 | pspd 0.11.0 | webhook endpoints that are disabled or ask for a pause, more voters across regions, history and locks in failovers, recorded losses, copies in plans, further record groups, batches of call reports, probation of regions, their last contact with the meta group, turns, rotating and steady cookies, checks and evidence of hosts, webhooks for Slack and e-mail, accounts, pending codes, the role `billing`, hosted browsers |
-//! | 17 | pspd 0.12.0, not released | kept turns, headers of checks, proxies of logins, idle limits and failures of hosted browsers, ceilings, early payments, seat-days, titles of plans, allowances for coordination, owners' retention, lapses of logins, named operators, access logs, address ranges of keys, reserved regions, dropping deleted sessions, paused checks, at most five replicas for new regions, unchanged saves without a body, the role `agent`, allowed hosts, logs of page tools |
+//! | 17 | pspd 0.12.0 | kept turns, headers of checks, proxies of logins, idle limits and failures of hosted browsers, ceilings, early payments, seat-days, titles of plans, allowances for coordination, owners' retention, lapses of logins, named operators, access logs, address ranges of keys, reserved regions, dropping deleted sessions, paused checks, at most five replicas for new regions, unchanged saves without a body, the role `agent`, allowed hosts, logs of page tools |
 //!
 //! The constants of [`Format`] describe the changes since format 8.
 //!
@@ -35,7 +35,7 @@ use crate::state::{self, Key, StateError, StateRead, StateWrite};
 const BEFORE_ENTRIES: u16 = 5;
 
 /// The number of the draft of [`Format::NEWEST`]. A release sets it to `None`.
-pub const DRAFT: Option<u16> = Some(7);
+pub const DRAFT: Option<u16> = None;
 
 /// The draft that release 0.10.0 names for its format, in folders, backups and greetings.
 const DRAFT_OF_FORMAT_15: u16 = 13;
