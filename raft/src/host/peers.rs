@@ -7,6 +7,7 @@ use std::time::Duration;
 use model::id::{GroupId, NodeId};
 use model::meta::NodeRole;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::cluster_view::ClusterView;
@@ -73,6 +74,11 @@ impl PeerView {
     pub(super) const fn is_silent(&self) -> bool {
         self.missed_probes >= MISSED_UNTIL_SILENT
     }
+
+    /// Whether the last probe has made the peer count as silent.
+    pub(super) const fn has_just_fallen_silent(&self) -> bool {
+        self.missed_probes == MISSED_UNTIL_SILENT
+    }
 }
 
 /// The peers that this node has met since it started.
@@ -81,6 +87,8 @@ pub(super) struct PeerTable {
     cluster: Arc<ClusterView>,
     space: Arc<DiskSpace>,
     views: Mutex<BTreeMap<NodeId, PeerView>>,
+    /// Notified whenever a peer falls silent.
+    pub(super) fell_silent: Notify,
 }
 
 impl PeerTable {
@@ -90,6 +98,7 @@ impl PeerTable {
             cluster: Arc::clone(cluster),
             space: Arc::clone(space),
             views: Mutex::default(),
+            fell_silent: Notify::new(),
         }
     }
 

@@ -7,6 +7,7 @@
 //!   it depends on order. Instead, a node that reaches all members leads the group (`balance.rs`).
 //! - Edges relay no call to the meta group. Which changes that group accepts depends on the sender (`permission.rs`),
 //!   and an edge is not trusted to name it.
+//! - A direct call that is under way when its target falls silent ends then, so that the caller's retry is relayed.
 //! - Errors keep their meaning: a call counts as not sent only if no node can have handled it.
 
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use super::links::Links;
 use super::local_node::LocalNode;
 use super::peers::PeerTable;
 use super::permission;
-use crate::transport::{Call, CallError, Kind, RemoteError, Request};
+use crate::transport::{Call, CallError, Kind, Lane, RemoteError, Request};
 use crate::{kinds, metrics};
 
 /// The relay's timeout is shorter than the caller's, by the round trip between the two and by this margin. So the
@@ -146,7 +147,32 @@ impl Relay {
             }
             call.timeout = call.timeout.saturating_sub(began.elapsed());
         }
-        self.links.transport().peer(to).call(call).await
+        self.call_directly(to, call).await
+    }
+
+    /// Calls a node without a relay. Gives up once a relay is the better way, except on a large call: that may itself
+    /// delay the probes on a slow link, and would then never complete.
+    async fn call_directly(&self, to: NodeId, call: Call) -> Result<Bytes, CallError> {
+        let kind = call.kind;
+        let is_large = call.lane == Lane::Bulk;
+        let peer = self.links.transport().peer(to);
+        tokio::select! {
+            biased;
+            answer = peer.call(call) => answer,
+            () = self.until_cut_off(to, kind), if !is_large => Err(CallError::Timeout),
+        }
+    }
+
+    /// Returns when `to` has fallen silent although its connection is still open, and another node reaches it. Without
+    /// a connection, a call soon fails by itself, and is then known not to have been sent.
+    async fn until_cut_off(&self, to: NodeId, kind: Kind) {
+        loop {
+            self.peers.fell_silent.notified().await;
+            let is_connected = self.links.transport().rtt(to).is_some();
+            if is_connected && self.nearest_relay(to, kind).is_some() {
+                return;
+            }
+        }
     }
 
     /// Reads a relayed call.
@@ -224,7 +250,6 @@ mod tests {
     use crate::host::token::TokenScope;
     use crate::node_files::{self, ClusterMap};
     use crate::testing::{Cluster, region, shard};
-    use crate::transport::Lane;
 
     const ONE: NodeId = NodeId(1);
     const THREE: NodeId = NodeId(3);
