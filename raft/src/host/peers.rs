@@ -75,6 +75,11 @@ impl PeerView {
         self.missed_probes >= MISSED_UNTIL_SILENT
     }
 
+    /// Whether one more missed probe would make the peer count as silent, or it does already.
+    pub(super) const fn is_nearly_silent(&self) -> bool {
+        self.missed_probes >= MISSED_UNTIL_SILENT - 1
+    }
+
     /// Whether the last probe has made the peer count as silent.
     pub(super) const fn has_just_fallen_silent(&self) -> bool {
         self.missed_probes == MISSED_UNTIL_SILENT

@@ -94,10 +94,27 @@ impl Relay {
         })
     }
 
+    /// Whether `to` does not answer this node. The end of the connection counts as the last missed probe: on a cut link
+    /// it comes first, and a call would then wait a second for a dial.
+    fn is_cut_off(&self, to: NodeId) -> bool {
+        let peers = self.peers.lock();
+        let Some(peer) = peers.get(&to) else {
+            return false;
+        };
+        let is_silent = peer.is_silent();
+        let is_nearly_silent = peer.is_nearly_silent();
+        drop(peers);
+        is_silent || is_nearly_silent && !self.is_connected(to)
+    }
+
+    fn is_connected(&self, to: NodeId) -> bool {
+        self.links.transport().rtt(to).is_some()
+    }
+
     /// The nearest node that can relay a call of this kind to `to`, and the round trip to it. `None` while `to` answers
     /// this node.
     fn nearest_relay(&self, to: NodeId, kind: Kind) -> Option<(Duration, NodeId)> {
-        if !self.peers.lock().get(&to)?.is_silent() {
+        if !self.is_cut_off(to) {
             return None;
         }
         let (others, map) = (self.cluster.other_nodes(), self.cluster.map());
@@ -159,17 +176,16 @@ impl Relay {
         tokio::select! {
             biased;
             answer = peer.call(call) => answer,
-            () = self.until_cut_off(to, kind), if !is_large => Err(CallError::Timeout),
+            () = self.until_relayed(to, kind), if !is_large => Err(CallError::Timeout),
         }
     }
 
     /// Returns when `to` has fallen silent although its connection is still open, and another node reaches it. Without
     /// a connection, a call soon fails by itself, and is then known not to have been sent.
-    async fn until_cut_off(&self, to: NodeId, kind: Kind) {
+    async fn until_relayed(&self, to: NodeId, kind: Kind) {
         loop {
             self.peers.fell_silent.notified().await;
-            let is_connected = self.links.transport().rtt(to).is_some();
-            if is_connected && self.nearest_relay(to, kind).is_some() {
+            if self.is_connected(to) && self.nearest_relay(to, kind).is_some() {
                 return;
             }
         }
@@ -252,6 +268,7 @@ mod tests {
     use crate::testing::{Cluster, region, shard};
 
     const ONE: NodeId = NodeId(1);
+    const TWO: NodeId = NodeId(2);
     const THREE: NodeId = NodeId(3);
 
     /// Adds an edge to a cluster, and starts it.
@@ -374,6 +391,25 @@ mod tests {
         assert!(matches!(made, Ok(MetaOutcome::Tenant(_))), "{made:?}");
         let map = cluster.host(ONE).parts.core.cluster.map();
         assert_eq!(map.nodes[&THREE].phase, NodePhase::Active);
+        cluster.stop_all().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn calls_are_relayed_once_a_cut_has_ended_the_connection() {
+        let mut cluster = Cluster::started(35, 3, 1).await;
+        let parts = Arc::clone(&cluster.host(ONE).parts);
+        let relay = &parts.relay;
+        cluster.net.isolate(ONE, &[TWO]);
+        let is_relayed = |_: &Cluster| {
+            relay.links.transport().rtt(TWO).is_none()
+                && relay.nearest_relay(TWO, kinds::SERVICE).is_some()
+        };
+        cluster.until("the cut is known", is_relayed).await;
+        // As when the connection has just ended, and the third probe is not sent yet.
+        relay.peers.lock().entry(TWO).or_default().missed_probes = 2;
+        let nearest = relay.nearest_relay(TWO, kinds::SERVICE);
+        assert_eq!(nearest.map(|(_, node)| node), Some(THREE));
+        cluster.net.heal_all();
         cluster.stop_all().await;
     }
 

@@ -159,7 +159,8 @@ async fn sessions_follow_users(users: &Users<'_>) {
 /// Cuts the link between the old home and the new one at different moments of a move. Writes through the old home
 /// continue.
 async fn cut(users: &Users<'_>) {
-    for late in [0_u64, 240, 480, 600, 720] {
+    // The slowest case is first, while the link is whole: the move is decided, and its activation is lost.
+    for late in [380_u64, 0, 240, 480, 600, 720] {
         let id = users.create(EU).await;
         let path = format!("sessions/{id}/move");
         let began = Instant::now();
