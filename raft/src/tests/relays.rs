@@ -52,7 +52,11 @@ async fn calls_to_a_node_that_is_not_reached_are_relayed() {
 async fn a_call_on_a_silent_link_ends_once_a_retry_would_be_relayed() {
     const LONG: Duration = Duration::from_mins(10);
     let mut cluster = Cluster::started(33, 3, 1).await;
-    assert_eq!(ask(&cluster, ONE, TWO).await, Ok(answer(ONE)));
+    let reaches_all = |cluster: &Cluster| {
+        let nodes = cluster.host(ONE).status().nodes;
+        nodes.len() == 3 && nodes.iter().all(|node| node.reachable)
+    };
+    cluster.until("probes are answered", reaches_all).await;
     // Unlike a cut, this leaves the connection open. A long round trip does that, too, for some seconds.
     let stalled = Link {
         delay: LONG..=LONG,
