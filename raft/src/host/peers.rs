@@ -7,7 +7,6 @@ use std::time::Duration;
 use model::id::{GroupId, NodeId};
 use model::meta::NodeRole;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::cluster_view::ClusterView;
@@ -79,11 +78,6 @@ impl PeerView {
     pub(super) const fn is_nearly_silent(&self) -> bool {
         self.missed_probes >= MISSED_UNTIL_SILENT - 1
     }
-
-    /// Whether the last probe has made the peer count as silent.
-    pub(super) const fn has_just_fallen_silent(&self) -> bool {
-        self.missed_probes == MISSED_UNTIL_SILENT
-    }
 }
 
 /// The peers that this node has met since it started.
@@ -92,8 +86,6 @@ pub(super) struct PeerTable {
     cluster: Arc<ClusterView>,
     space: Arc<DiskSpace>,
     views: Mutex<BTreeMap<NodeId, PeerView>>,
-    /// Notified whenever a peer falls silent.
-    pub(super) fell_silent: Notify,
 }
 
 impl PeerTable {
@@ -103,7 +95,6 @@ impl PeerTable {
             cluster: Arc::clone(cluster),
             space: Arc::clone(space),
             views: Mutex::default(),
-            fell_silent: Notify::new(),
         }
     }
 

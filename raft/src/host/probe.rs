@@ -265,9 +265,6 @@ impl Prober {
             let known = peers.entry(peer).or_default();
             log_silence(peer, known.missed_probes, answer.as_ref().err());
             known.record_probe(answer.is_ok());
-            if known.has_just_fallen_silent() {
-                self.peers.fell_silent.notify_waiters();
-            }
             if let Some(round_trip) = round_trip.filter(|_| answer.is_ok()) {
                 known.round_trips.add(round_trip);
             }

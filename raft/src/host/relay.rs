@@ -7,7 +7,6 @@
 //!   it depends on order. Instead, a node that reaches all members leads the group (`balance.rs`).
 //! - Edges relay no call to the meta group. Which changes that group accepts depends on the sender (`permission.rs`),
 //!   and an edge is not trusted to name it.
-//! - A direct call that is under way when its target falls silent ends then, so that the caller's retry is relayed.
 //! - Errors keep their meaning: a call counts as not sent only if no node can have handled it.
 
 use std::sync::Arc;
@@ -26,7 +25,7 @@ use super::links::Links;
 use super::local_node::LocalNode;
 use super::peers::PeerTable;
 use super::permission;
-use crate::transport::{Call, CallError, Kind, Lane, RemoteError, Request};
+use crate::transport::{Call, CallError, Kind, RemoteError, Request};
 use crate::{kinds, metrics};
 
 /// The relay's timeout is shorter than the caller's, by the round trip between the two and by this margin. So the
@@ -104,11 +103,7 @@ impl Relay {
         let is_silent = peer.is_silent();
         let is_nearly_silent = peer.is_nearly_silent();
         drop(peers);
-        is_silent || is_nearly_silent && !self.is_connected(to)
-    }
-
-    fn is_connected(&self, to: NodeId) -> bool {
-        self.links.transport().rtt(to).is_some()
+        is_silent || is_nearly_silent && self.links.transport().rtt(to).is_none()
     }
 
     /// The nearest node that can relay a call of this kind to `to`, and the round trip to it. `None` while `to` answers
@@ -130,8 +125,13 @@ impl Relay {
         let relays = reach.filter_map(|(node, peer)| {
             Some((peer, peer.round_trips.median_and_jitter()?.0, *node))
         });
-        // A node that missed the last probe may be gone, so it comes last.
-        let best = relays.min_by_key(|(peer, far, node)| (!peer.is_reachable(), *far, *node));
+        // A node that missed the last probe may be gone, so it comes last. A neighbor probably has the same cut link to
+        // another region, and says so only in a later probe.
+        let is_remote = !self.cluster.is_in_own_region(to);
+        let best = relays.min_by_key(|(peer, far, node)| {
+            let shares_link = is_remote && self.cluster.is_in_own_region(*node);
+            (!peer.is_reachable(), shares_link, *far, *node)
+        });
         best.map(|(_, far, node)| (far, node))
     }
 
@@ -164,31 +164,7 @@ impl Relay {
             }
             call.timeout = call.timeout.saturating_sub(began.elapsed());
         }
-        self.call_directly(to, call).await
-    }
-
-    /// Calls a node without a relay. Gives up once a relay is the better way, except on a large call: that may itself
-    /// delay the probes on a slow link, and would then never complete.
-    async fn call_directly(&self, to: NodeId, call: Call) -> Result<Bytes, CallError> {
-        let kind = call.kind;
-        let is_large = call.lane == Lane::Bulk;
-        let peer = self.links.transport().peer(to);
-        tokio::select! {
-            biased;
-            answer = peer.call(call) => answer,
-            () = self.until_relayed(to, kind), if !is_large => Err(CallError::Timeout),
-        }
-    }
-
-    /// Returns when `to` has fallen silent although its connection is still open, and another node reaches it. Without
-    /// a connection, a call soon fails by itself, and is then known not to have been sent.
-    async fn until_relayed(&self, to: NodeId, kind: Kind) {
-        loop {
-            self.peers.fell_silent.notified().await;
-            if self.is_connected(to) && self.nearest_relay(to, kind).is_some() {
-                return;
-            }
-        }
+        self.links.transport().peer(to).call(call).await
     }
 
     /// Reads a relayed call.
@@ -244,7 +220,7 @@ impl Relay {
             .lock()
             .get(&to)
             .is_some_and(|it| it.answered_recently);
-        if !is_reached {
+        if !is_reached || self.is_cut_off(to) {
             return Err(RemoteError::code(kinds::NOT_RELAYED));
         }
         let answer = self.links.transport().peer(to).call(call).await;
@@ -266,6 +242,7 @@ mod tests {
     use crate::host::token::TokenScope;
     use crate::node_files::{self, ClusterMap};
     use crate::testing::{Cluster, region, shard};
+    use crate::transport::Lane;
 
     const ONE: NodeId = NodeId(1);
     const TWO: NodeId = NodeId(2);

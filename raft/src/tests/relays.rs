@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::id::NodeId;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::shard::PeerError;
 use crate::testing::{Cluster, shard};
-use crate::transport::testing::Link;
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -45,30 +44,6 @@ async fn calls_to_a_node_that_is_not_reached_are_relayed() {
     cluster.net.isolate(THREE, &[TWO]);
     until_asked(&cluster, ONE, TWO, Err(PeerError::NotSent)).await;
     cluster.net.heal_all();
-    cluster.stop_all().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_on_a_silent_link_ends_once_a_retry_would_be_relayed() {
-    const LONG: Duration = Duration::from_mins(10);
-    let mut cluster = Cluster::started(33, 3, 1).await;
-    let reaches_all = |cluster: &Cluster| {
-        let nodes = cluster.host(ONE).status().nodes;
-        nodes.len() == 3 && nodes.iter().all(|node| node.reachable)
-    };
-    cluster.until("probes are answered", reaches_all).await;
-    // Unlike a cut, this leaves the connection open. A long round trip does that, too, for some seconds.
-    let stalled = Link {
-        delay: LONG..=LONG,
-        loss: 0.0,
-    };
-    cluster.net.set_link(ONE, TWO, stalled);
-    let peers = cluster.host(ONE).handle().peers;
-    let call = peers.call(TWO, shard(0), Bytes::from_static(b"?"), LONG);
-    let end = timeout(Duration::from_secs(30), call).await;
-    assert_eq!(end, Ok(Err(PeerError::OutcomeUnknown)));
-    assert_eq!(ask(&cluster, ONE, TWO).await, Ok(answer(ONE)));
-    cluster.net.isolate(ONE, &[TWO]);
     cluster.stop_all().await;
 }
 

@@ -73,7 +73,7 @@ pub(crate) struct LookupState {
     has_dropped_home: bool,
     /// The current try goes to a cached home. Another request may drop that home in the meantime.
     is_cached_home: bool,
-    /// When the other regions were last asked.
+    /// When the last complete search began.
     searched: Option<Instant>,
 }
 
@@ -356,7 +356,7 @@ impl Homes {
         if lookup.searched.is_some_and(lately) {
             return false;
         }
-        lookup.searched = Some(Instant::now());
+        let begun = Instant::now();
         let Ok(links) = self.node.links() else {
             return false;
         };
@@ -388,6 +388,8 @@ impl Homes {
             }
         });
         let answers: Vec<Result<_, TryError>> = join_all(asked).await;
+        // Not earlier: the end of a try cancels its search, and the next one must then begin at once.
+        lookup.searched = Some(begun);
         let found = answers.into_iter().flatten().flatten();
         let latest = found.max_by_key(|(_, epoch)| *epoch);
         let is_new =
