@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use super::turns::Turn;
 use super::{LockOptions, ask_store, carry_out, carry_out_with, input, kept_turns, report_of};
 use crate::auth::Permission;
-use crate::call::Call;
+use crate::call::{Call, new_request_id};
 use crate::error::{ApiError, Code};
 use crate::respond::{Answer, empty};
 use crate::routes::sessions::session_headers;
@@ -108,10 +108,17 @@ async fn while_key_is_valid(
 ) -> Result<WriteReply, ApiError> {
     let (caller, tenancy) = (&call.caller, &*call.app.tenancy);
     let mut invalidation = call.app.streams.open(caller);
+    let options = LockOptions {
+        request: Some(new_request_id()),
+        ..options
+    };
     let reply = tokio::select! {
         biased;
-        reply = carry_out_with(call, op, options) => reply?,
-        code = invalidation.wait() => return Err(caller.stream_error(tenancy, code)),
+        reply = carry_out_with(call, op.clone(), options.clone()) => reply?,
+        code = invalidation.wait() => {
+            Box::pin(undo_cancelled(call, op, options)).await;
+            return Err(caller.stream_error(tenancy, code));
+        }
     };
     if caller
         .credential
@@ -126,14 +133,32 @@ async fn while_key_is_valid(
     {
         return Ok(reply);
     }
-    let token = report_of(reply)?.lock.and_then(|lock| lock.token);
+    release_unused(call, reply).await;
+    Err(caller.stream_error(tenancy, Code::Unauthorized))
+}
+
+/// Releases the lock that the leader may have granted just as its request was cancelled. Repeating the request without
+/// a wait returns that lock's token.
+async fn undo_cancelled(call: &Call, mut op: ShareOp, mut options: LockOptions) {
+    if let ShareOp::Acquire { wait, .. } = &mut op {
+        *wait = Duration::ZERO;
+    }
+    options.turn_wait = Duration::ZERO;
+    if let Ok(reply) = carry_out_with(call, op, options).await {
+        release_unused(call, reply).await;
+    }
+}
+
+/// Releases a lock whose token the caller does not get.
+async fn release_unused(call: &Call, reply: WriteReply) {
+    let lock = report_of(reply).ok().and_then(|report| report.lock);
+    let token = lock.and_then(|lock| lock.token);
     let options = LockOptions {
         token,
         ..LockOptions::default()
     };
     // If this fails, the lock expires unused, because the caller never learns its token.
     drop(ask_store(call, ShareOp::Release, options).await);
-    Err(caller.stream_error(tenancy, Code::Unauthorized))
 }
 
 pub(in crate::routes) async fn renew(mut call: Call) -> Result<Response, ApiError> {

@@ -31,7 +31,7 @@ use interface::{
     WriteOptions, WriteReply, WriteRequest,
 };
 use model::format::Format;
-use model::id::{SessionId, SessionKey};
+use model::id::{RequestId, SessionId, SessionKey};
 use model::sharing::LockToken;
 use model::tagged::Added;
 use tokio::time::timeout;
@@ -128,6 +128,8 @@ pub(super) async fn carry_out(call: &Call, op: ShareOp) -> Result<WriteReply, Ap
 struct LockOptions {
     /// Replaces the request's own token.
     token: Option<LockToken>,
+    /// Replaces the request's own id, so that the gateway can repeat it.
+    request: Option<RequestId>,
     /// See [`WriteOptions::is_turn`].
     is_turn: bool,
     /// See [`WriteOptions::keeps_turn`].
@@ -178,6 +180,7 @@ async fn ask_store(
     };
     let may_create = matches!(op, ShareOp::Acquire { .. });
     let (mut request, time) = request(&call.app, &call.caller, session, op, options.turn_wait);
+    request.request = options.request.unwrap_or(request.request);
     if !call.parts.method.is_safe() {
         request.options.0.lock = options.token.or(input::lock_token(call)?);
         request.options.0.is_turn = options.is_turn;
