@@ -28,6 +28,8 @@ const JWT = /^(?:eyJ[\w-]*|e30)\.(eyJ[\w-]+)\.[\w-]*$/;
 /** JSON in Base64, then a time and a signature. A leading dot means that the JSON is compressed. */
 const TIMED_JSON = /^(\.[\w-]+|eyJ[\w+/=-]+)[.:][\w-]{6,8}[.:][\w-]{27,}$/;
 const SIGNED = /^(?:s:)?(.+)\.[\w+/=-]{27,64}$/s;
+/** A Unix time before or after an id, in seconds or milliseconds. It leaves no room for state either. */
+const TIME_BESIDE = /^\d{10}(\d{3})?[-_.:|]|[-_.:|]\d{10}(\d{3})?$/;
 const FRAMEWORK_FORMATS = [
   TIMED_JSON,
   // Data and a digest, or a ciphertext, its nonce and its tag.
@@ -85,7 +87,8 @@ function findShape(family: Family): Shape {
   if (isChoiceName(name)) return 'state';
 
   const unsigned = SIGNED.exec(value)?.[1] ?? value;
-  if (unsigned.length <= MAX_ID_LENGTH) return isOpaque(unsigned) || isLoginName(name) ? 'id' : 'state';
+  const isShort = unsigned.replace(TIME_BESIDE, '').length <= MAX_ID_LENGTH;
+  if (isShort) return isOpaque(unsigned) || isLoginName(name) ? 'id' : 'state';
   if (SEALED_NAME.test(name)) return 'sealed';
   return ACCESS_NAME.test(name) ? 'id' : 'opaque';
 }
