@@ -97,6 +97,12 @@ impl World {
         true
     }
 
+    /// Whether a machine has an old disk that is not replaced yet. Crashes in that time can hide it, as
+    /// `docs/design/storage.md` says: peers forget its latest restart counters, and each start of its own adds one.
+    pub(super) fn has_old_disk(&self) -> bool {
+        self.disk_losses.values().any(|loss| *loss == DiskLoss::Old)
+    }
+
     /// Kills a node, and starts it again later with empty disks.
     pub(super) fn wipe(&mut self, node: NodeId) -> bool {
         self.kill(node, Some(CrashKeeps::Nothing));

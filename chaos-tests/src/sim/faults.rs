@@ -324,6 +324,9 @@ impl World {
 
     /// Ends the processes of some nodes, which start again later. Returns whether it did.
     async fn death(&mut self, fault: Fault) -> bool {
+        if self.has_old_disk() {
+            return false;
+        }
         let group = self.any_shard();
         let victim = match fault {
             KillLeader | LoneLeader => self.leader(group),
