@@ -54,6 +54,19 @@ test('the identity provider is saved only if the login can be nowhere else', () 
   assert.match(unclear.note, /--sites shop\.example,id\.example/);
 });
 
+test('a compressed value with a chance space may be the login, and a text is none', () => {
+  const providerFor = (value) => {
+    const origins = [{ origin: `https://${SITE}`, localStorage: [{ name: 'user', value }] }];
+    const state = { cookies: [{ ...NEW, domain: 'id.example' }], origins };
+    return withNeeded({ state, isConfirmed: true, passed: [SITE, 'id.example'] }, [SITE], new Sites()).joined;
+  };
+  const half = 'ᕡᠸ䆼ʀ焣⠺怭ĸ'.repeat(60);
+  for (const space of [' ', '\u00a0', '\u3000']) assert.deepEqual(providerFor(half + space + half), []);
+  for (const text of ['Dear Bob, thank you. '.repeat(50), `${half}\n${half}`, 'a-short-note with-one-space']) {
+    assert.deepEqual(providerFor(text), ['id.example']);
+  }
+});
+
 test('a renewal takes a stored provider, unless that is the login for something else', () => {
   const found = { state: stateOf([NEW, { ...NEW, domain: 'id.example' }]), passed: [SITE, 'id.example'] };
   const takes = (provider, own = { stored: true }) =>

@@ -47,7 +47,9 @@ async function giveLogin(t, chrome, { name, url }, { program, isCopy }) {
     await run.says(/Lend.*127\.0\.0\.1/);
     run.child.stdin.write('yes\n');
   }
-  await run.ends(0, /Saved localhost as/);
+  // This wait is bounded, unlike that for the end: the program gives a person an hour.
+  await run.says(/Saved localhost as/);
+  await run.ends(0);
 }
 
 /** Lets the person and the agents work concurrently, and returns the result of each. */
