@@ -82,7 +82,8 @@ describe('in a project', { skip: !process.env.RARE && 'needs RARE=1' }, () => {
 
   const runners = {
     async 'Playwright Test'(version) {
-      const inProject = await project('shop.spec.mjs', SPEC);
+      // On Node.js 26, versions before 1.53 hang on any ES module.
+      const inProject = await project(version === '1.50.0' ? 'shop.spec.js' : 'shop.spec.mjs', SPEC);
       await inProject('npm', 'install', '--save-exact', `@playwright/test@${version}`);
       await inProject('npm', 'install', archive);
       return inProject('node_modules/.bin/playwright', 'test');

@@ -7,10 +7,10 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { pathToFileURL } from 'node:url';
+import { Agent } from 'undici';
 import { PSP, SessionNotFoundError, VersionMismatchError } from '../js/dist/index.js';
 import { SessionApi } from '../js/dist/sharing/api.js';
 import { Transport } from '../js/dist/transport.js';
-import { Agent } from '../js/node_modules/undici/index.js';
 import { startCluster } from './support/cluster.mjs';
 import { startCookieSite } from './support/cookie-site.mjs';
 
