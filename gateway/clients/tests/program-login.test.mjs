@@ -395,6 +395,34 @@ for (const words of [['login'], ['login', '--until', 'h1'], ['open']]) {
   });
 }
 
+test('the page keeps the keyboard while open reads the storage of a host that no tab shows', RARE, async (t) => {
+  const desktop = await startDesktop(t);
+  const person = await startPerson(t, desktop);
+  const name = randomUUID();
+  const isSaved = async (word) => JSON.stringify((await psp.load(name)).origins).includes(word);
+  const heard = new Set();
+  const { at } = await startPages(t, {
+    '/': (at) => `<script>localStorage.step = 'came';
+      onkeydown = () => { localStorage.step = 'left'; location = '${at('id')}/form'; onkeydown = null };</script>`,
+    '/form': () => `<input type=password autofocus oninput="fetch('/heard?' + value.replaceAll('x', '').length)">`,
+    '/heard': (_, request) => void heard.add(Number(request.url.split('?')[1])),
+  });
+  await psp.save(name, [cookie('shop')]);
+  const command = start(t, ['open', name, at('shop')], { env: { DISPLAY: desktop.name } });
+  // The next save is 15 seconds after this one.
+  await until('the first save', () => isSaved('came'));
+  await until('the field has the keyboard', () => person.typesWithoutClick('x').then(() => heard.has(0)));
+  let typed = 0;
+  await until('the next save', async () => {
+    await person.typesWithoutClick('y');
+    typed++;
+    return isSaved('left');
+  });
+  await until('the field has each key', () => heard.has(typed));
+  command.child.kill('SIGINT');
+  await command.ends(0);
+});
+
 test('--from-cdp takes only the named sites, and leaves the browser as it is', RARE, async (t) => {
   const [{ at }, profile, bank] = [await startPerson(t, display), await folderOf(t), await startBoundSite(t)];
   const args = ['--remote-debugging-port=0', ...bank.flags.split(' ')];
