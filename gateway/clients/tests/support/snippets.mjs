@@ -9,7 +9,7 @@
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import { writeFile } from 'node:fs/promises';
+import { copyFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PSP } from '../../js/dist/index.js';
 import { run } from './programs.mjs';
@@ -20,6 +20,7 @@ const LANGUAGES = {
   python: { file: 'snippet.py', command: ['python'] },
   sh: { file: 'snippet.sh', command: ['bash', '-euo', 'pipefail'] },
 };
+const SCRIPTED_AGENT = '__import__("scripted_agent").visit(browser, "$1")';
 
 /** The blocks of a page, in their order. */
 export function snippetsOf(path) {
@@ -36,7 +37,8 @@ export function snippetsOf(path) {
 export async function runSnippet({ shows, language, code }, { site, cwd, env, mayWarn = false }) {
   const { file, command } = LANGUAGES[language];
   // An agent of browser-use needs a model, so a script opens the address in its task.
-  const scripted = code.replace(/Agent\(task=".*?(https:[^ "]+).*\.run\(\)/, 'browser.navigate_to("$1")');
+  const scripted = code.replace(/Agent\(task=".*?(https:[^ "]+).*\.run\(\)/, SCRIPTED_AGENT);
+  if (scripted !== code) await copyFile(join(import.meta.dirname, 'scripted_agent.py'), join(cwd, 'scripted_agent.py'));
   await writeFile(join(cwd, file), scripted.replaceAll('https://shop.example', site.url));
   site.visits.length = 0;
   const output = await run([...command, file], { cwd, env });
