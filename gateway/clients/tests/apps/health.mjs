@@ -199,7 +199,9 @@ function bound(running) {
 /** The logins that `check` leaves out show that the others would have ended without it. */
 async function idle(running) {
   const [left, kept] = [loginsFor(running, 'idle'), loginsFor(running, 'kept', packages.slice(0, 1))];
-  for (const logins of [left, kept]) await each(logins, (login) => login.must('login').then(() => login.must('work')));
+  await each(left, (login) => login.must('login').then(() => login.must('work')));
+  // On a busy machine, both steps of all logins take longer than the first login may be idle.
+  for (const task of ['login', 'work']) await each(kept, (login) => login.must(task));
   const { child, output } = command('check', '--every', `${IDLE_SECONDS.short / 3}s`, ...kept.map(({ name }) => name));
   await sleep(IDLE_LIFETIMES * IDLE_SECONDS.short * 1000);
   child.kill();
