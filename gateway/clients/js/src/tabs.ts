@@ -46,47 +46,19 @@ const ownTabs = new WeakSet<Page>();
 /** Whether `withPage` has opened a tab. */
 export const isOwnTab = (page: Page) => ownTabs.has(page);
 
-function openInFront(context: BrowserContext): Promise<Page> {
-  return context.newPage().catch(async (failure: Error) => {
+/** Runs `use` in a new tab, and closes it. An older Playwright ignores `background`. */
+export async function withPage<T>(
+  context: BrowserContext,
+  use: (page: Page) => Promise<T>,
+  options?: { background: boolean },
+): Promise<T> {
+  const page = await context.newPage(options).catch(async (failure: Error) => {
     // The context of `browser.newPage` gets further tabs only from its page.
     const [owner] = context.pages();
     if (!owner || !failure.message.includes('browser.newContext')) throw failure;
     const opening = context.waitForEvent('page');
     return (await Promise.all([opening, owner.evaluate("void window.open('about:blank', '', 'noopener')")]))[0];
   });
-}
-
-/** Opens a tab of Chromium that takes the keyboard from no other. Playwright has no call for that. */
-async function openBehind(context: BrowserContext): Promise<Page> {
-  const [neighbor] = context.pages();
-  const browser = context.browser();
-  if (!neighbor || !browser) return openInFront(context);
-  const session = await browser.newBrowserCDPSession();
-  try {
-    const inNeighbor = await context.newCDPSession(neighbor);
-    const { targetInfo } = await inNeighbor.send('Target.getTargetInfo');
-    void inNeighbor.detach().catch(ignore);
-    const { browserContextIds } = await session.send('Target.getBrowserContexts');
-    // The default context is not in this list, and must not be named.
-    const browserContextId = browserContextIds.find((id) => id === targetInfo.browserContextId);
-    const url = `about:blank#${crypto.randomUUID()}`;
-    const [page] = await Promise.all([
-      context.waitForEvent('page', (it) => it.url() === url),
-      session.send('Target.createTarget', { url, browserContextId, background: true }),
-    ]);
-    return page;
-  } finally {
-    void session.detach().catch(ignore);
-  }
-}
-
-/** Runs `use` in a new tab, and closes it. */
-export async function withPage<T>(
-  context: BrowserContext,
-  use: (page: Page) => Promise<T>,
-  open = openInFront,
-): Promise<T> {
-  const page = await open(context);
   ownTabs.add(page);
   try {
     return await use(page);
@@ -127,7 +99,7 @@ export async function unload(page: Page): Promise<void> {
   await leave().catch(leave).catch(ignore);
 }
 
-/** The value of an expression in an empty page at each URL. It is null where that fails. A person may be typing. */
+/** The value of an expression in an empty page at each URL. It is null where that fails. */
 export async function evaluateAt(context: BrowserContext, urls: string[], expression: string) {
   const values: (string | null)[] = urls.map(() => null);
   const stops = urls.map((origin, index) => ({ origin, index }));
@@ -135,7 +107,7 @@ export async function evaluateAt(context: BrowserContext, urls: string[], expres
     const evaluate = async ({ index }: { index: number }) => (values[index] = await page.evaluate<string>(expression));
     await visitEmpty(page, stops, evaluate).catch(ignore);
   };
-  // The neighbor may be closing.
-  await withPage(context, visit, () => openBehind(context).catch(() => openInFront(context)));
+  // A person may be typing in another tab.
+  await withPage(context, visit, { background: true });
   return values;
 }
