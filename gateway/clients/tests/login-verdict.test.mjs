@@ -60,11 +60,17 @@ test('a compressed value with a chance space may be the login, and a text is non
     const state = { cookies: [{ ...NEW, domain: 'id.example' }], origins };
     return withNeeded({ state, isConfirmed: true, passed: [SITE, 'id.example'] }, [SITE], new Sites()).joined;
   };
-  const half = 'ᕡᠸ䆼ʀ焣⠺怭ĸ'.repeat(60);
+  const half = 'ᕡᠸ䆼ʀ焣\u0378⠺怭ĸ'.repeat(60);
   for (const space of [' ', '\u00a0', '\u3000']) assert.deepEqual(providerFor(half + space + half), []);
-  for (const text of ['Dear Bob, thank you. '.repeat(50), `${half}\n${half}`, 'a-short-note with-one-space']) {
-    assert.deepEqual(providerFor(text), ['id.example']);
-  }
+  const chinese = '谢谢你的来信，我们明天见。'.repeat(20);
+  const texts = [
+    'Dear Bob, thank you. '.repeat(50),
+    `${chinese} ${chinese}`,
+    `${chinese}\n${chinese}`,
+    `/search?q=red shoes${'&size=42'.repeat(20)}`,
+    'a-short-note with-one-space',
+  ];
+  for (const text of texts) assert.deepEqual(providerFor(text), ['id.example']);
 });
 
 test('a renewal takes a stored provider, unless that is the login for something else', () => {

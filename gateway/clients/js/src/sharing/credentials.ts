@@ -8,11 +8,11 @@ import { type Entry, entriesOf } from './states.js';
 const MAX_DEPTH = 24;
 /** A shorter value is too easy to guess, unless its name says what it is. */
 const SECRET_LENGTH = 16;
-/** Words have more spaces than one in so many characters. What `lz-string` has compressed has one in 1,700. */
-const CHARACTERS_PER_SPACE = 100;
 /** Names that describe a token, or that are no part of a login. */
 const NO_TOKEN = /[cx]srf|expir|last_?refresh|(type|time|timestamp|_at|url|uri|endpoint|keys)$/i;
 const JWT = /(eyJ[\w-]*|e30)\.eyJ[\w-]+\./;
+/** No text has a 16-bit code that Unicode leaves unassigned. The output of `lz-string` has many, and stray spaces. */
+const BINARY = /(?=\p{Unassigned})[\u0100-\uffff]/u;
 /** A CDN, a bot filter or a load balancer sets these. They can change on any page, logged in or not. */
 const INFRASTRUCTURE = new Set([
   '__cf_bm', '_cfuvid', '__cflb', '__cfruid', 'ak_bmsc', 'bm_sv', 'bm_mi', 'bm_s', 'AWSALB', 'AWSALBCORS',
@@ -32,15 +32,9 @@ export const isRefreshName = (name: string) => isTokenName(name) && /refresh/i.t
 export const isTrivial = (value: string) => /^(-?\d{1,7}|[12]\d{9}(\d{3})?(\.\d+)?|\d{4}-\d\d-\d\dT.*)$/.test(value);
 export const isCredential = ({ name, value }: Field) => JWT.test(value) || (isTokenName(name) && !isTrivial(value));
 export const isRefreshToken = ({ name, value }: Field) => isRefreshName(name) && !isTrivial(value);
+const isText = (value: string) => /\s|:\/\//.test(value) && !BINARY.test(value);
 /** Whether a value could be a token, whatever its name. */
 export const isOpaque = (value: string) => value.length >= SECRET_LENGTH && !isText(value) && !isTrivial(value);
-
-/** Whether a value has lines, words or an address. */
-function isText(value: string): boolean {
-  if (/[\t\n\r]|:\/\//.test(value)) return true;
-  const maxParts = 1 + Math.floor(value.length / CHARACTERS_PER_SPACE);
-  return value.split(/\s/, maxParts + 1).length > maxParts;
-}
 
 /** Whether a cookie's name is that of a CDN, a bot filter or a load balancer. */
 export const isInfrastructure = (name: string) => INFRASTRUCTURE.has(name);
