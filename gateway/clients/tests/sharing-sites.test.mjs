@@ -5,6 +5,8 @@ import { randomUUID } from 'node:crypto';
 import { after, before, test } from 'node:test';
 import { chromium } from 'playwright';
 import { PSP } from '../js/dist/index.js';
+import { shownIn } from '../js/dist/sharing/chromium/storage.js';
+import { bounded } from '../js/dist/tabs.js';
 import { ALWAYS, RARE } from './program/commands.mjs';
 import { startCluster } from './support/cluster.mjs';
 import { fillDatabase, signIn, startWeb } from './support/web.mjs';
@@ -67,6 +69,32 @@ test('a save reads only the origins that the tabs show, and keeps the others', R
   assert.equal(saved.origins.length, 12);
   assert.equal(itemsAt(saved, SHOP).length, 2);
   assert.equal(itemsAt(saved, 'news.localhost')[0].name, 'seen');
+});
+
+test('a save does not wait for a tab whose navigation begins during it, and waits for the save', ALWAYS, async (t) => {
+  const page = await browser.newPage();
+  const session = await browser.newBrowserCDPSession();
+  t.after(() => Promise.all([page.close(), session.detach()]));
+  await page.goto(web.at(SHOP));
+  const held = Promise.withResolvers();
+  await page.route('**/held', held.resolve);
+
+  // The tab is read twice: first its sessionStorage, and then its origin.
+  let reads = 0;
+  const cdp = {
+    on: (event, listener) => session.on(event, listener),
+    async send(method, parameters) {
+      if (method === 'Target.attachToTarget' && ++reads === 2) {
+        page.goto(web.at(SHOP, '/held')).catch(() => undefined);
+        await held.promise;
+      }
+      return session.send(method, parameters);
+    },
+  };
+  const { targetInfos } = await session.send('Target.getTargets');
+  const { readings } = await bounded(shownIn(cdp, targetInfos, [web.at(SHOP)]), 10_000);
+  assert.equal(reads, 2);
+  assert.deepEqual(readings, []);
 });
 
 test('a save shows the work no tab, and runs none of its scripts', ALWAYS, async () => {

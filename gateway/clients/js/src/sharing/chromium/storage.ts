@@ -15,6 +15,8 @@ import { Tunnel } from './tunnel.js';
 
 /** A tab does not respond while it navigates. */
 const READ_TIMEOUT_MS = 500;
+/** For a tab that has just responded. A navigation that has begun since then may wait for this very save. */
+const START_TIMEOUT_MS = 2_000;
 const DATABASES_TIMEOUT_MS = 15_000;
 
 /** The localStorage of those `origins` that a frame of these targets shows. */
@@ -44,9 +46,11 @@ async function valueIn<T>(cdp: Cdp, { targetId }: Target, expression: string, ti
   const tab = await bounded(Tunnel.open(cdp, targetId)).catch(ignore);
   if (!tab) return undefined;
   const parameters = { expression, returnByValue: true, awaitPromise: true, silent: true };
-  const evaluating = tab.send('Runtime.evaluate', parameters);
-  const reply = (await bounded(evaluating, timeoutMs).catch(ignore)) as
-    { result: { value?: T }; exceptionDetails?: object } | undefined;
+  // Only an expression that has begun may take long. The reply to an empty one just before it shows that.
+  const starting = bounded(tab.send('Runtime.evaluate', { expression: '' }), START_TIMEOUT_MS);
+  const evaluating = bounded(tab.send('Runtime.evaluate', parameters), timeoutMs);
+  const replies = await Promise.all([evaluating, starting]).catch(ignore);
+  const reply = replies?.[0] as { result: { value?: T }; exceptionDetails?: object } | undefined;
   tab.detach().catch(ignore);
   return reply?.exceptionDetails ? undefined : reply?.result.value;
 }
