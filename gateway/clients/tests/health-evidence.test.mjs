@@ -224,6 +224,13 @@ test('`check` leaves the health at a bare 401, also if no agent has passed the g
   assert.equal(await health(), 'ok');
 });
 
+test('`check` waits for a page whose script is busy, and does not call the site down', RARE, async (t) => {
+  const { shop, check } = await loggedIn(t);
+  const busy = 'for (const end = Date.now() + 3500; Date.now() < end; );';
+  shop.member['/konto'] = page(`${SIGN_OUT}<script>onload = () => setTimeout(() => { ${busy} })</script>`);
+  await check('--url', shop.url('/konto')).ends(0, / works at /);
+});
+
 test('a first page that asks for the password again is a doubt, which the front page settles', RARE, async (t) => {
   for (const [front, expected] of [
     [SIGN_OUT, 'ok'],

@@ -208,11 +208,10 @@ async function idle(running) {
   const lines = (await output).split('\n');
   await each(kept, async (login) => {
     const own = lines.filter((line) => line.includes(` ${login.name} `));
-    const works = (await login.run('work')) && !(await login.isAlarmed());
-    login.note(
-      works && own.every((line) => / works | was visited /.test(line)),
-      `${own.length} checks, last: ${own.at(-1)}`,
-    );
+    const faults = own.filter((line) => !/ works | was visited /.test(line));
+    if (!(await login.run('work'))) faults.push('it fails afterwards');
+    if (await login.isAlarmed()) faults.push(await command('why', login.name).output);
+    login.note(faults.length === 0, [`${own.length} checks, last: ${own.at(-1)}`, ...faults].join('\n       '));
   });
   await each(left, (login) => login.expectEnded());
 }

@@ -236,7 +236,9 @@ export class Health {
       Object.assign(visit.last, { url, until, isProbe: true, sight: sight && { ...sight, hasUntil } });
       const finding = await this.#find(visit);
       const elapsedMs = performance.now() - start;
-      const quietMs = Math.min(elapsedMs, this.#follower.quietMs);
+      // A tab that does not respond is not at rest, although it sends no request.
+      const isBusy = visit.last.tab !== undefined && sight === undefined;
+      const quietMs = isBusy ? 0 : Math.min(elapsedMs, this.#follower.quietMs);
       const isErrorPage = (visit.last.status ?? 0) >= 400;
       const isLate = !isErrorPage && (sight?.isBlank || (hasUntil === false && !sight?.hasForm));
       if (finding.verdict?.status === 'ok' && !isLate) {
