@@ -17,8 +17,6 @@ jobs:
       image: rust:bookworm
       # The fault scenarios need namespaces and loop devices.
       options: --privileged --init --volume /dev:/dev
-    env:
-      CARGO_INCREMENTAL: 0
     steps:
       - uses: actions/checkout@v6
         with:
