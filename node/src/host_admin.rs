@@ -7,7 +7,6 @@ use std::time::Duration;
 use api::admin::{DroppedSessions, JoinToken};
 use api::backups::{BackupStatus, Compared};
 use api::credentials::{ClusterCredentials, JoinTokens, ListedJoinToken};
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream;
 use gateway::ByteStream;
@@ -90,7 +89,6 @@ fn another_node_has_space(status: &ClusterStatus) -> bool {
     })
 }
 
-#[async_trait]
 impl AdminApi for HostAdmin {
     fn status(&self) -> ClusterStatus {
         self.host.status()

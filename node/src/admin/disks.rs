@@ -8,7 +8,7 @@ use super::{AdminApi, AdminError, json_reply};
 
 /// Answers `scrub`, `compact` and `drop-deleted`.
 pub(super) async fn answer(
-    store: &dyn AdminApi,
+    store: &impl AdminApi,
     request: &AdminRequest,
 ) -> Result<AdminReply, AdminError> {
     match (request.path.as_str(), &request.method) {
@@ -27,7 +27,7 @@ pub(super) async fn answer(
     }
 }
 
-fn scrub_status(store: &dyn AdminApi) -> ScrubStatus {
+fn scrub_status(store: &impl AdminApi) -> ScrubStatus {
     let report = store.scrub_report();
     ScrubStatus {
         running: report.running,
@@ -39,7 +39,7 @@ fn scrub_status(store: &dyn AdminApi) -> ScrubStatus {
     }
 }
 
-fn compact_status(store: &dyn AdminApi) -> CompactStatus {
+fn compact_status(store: &impl AdminApi) -> CompactStatus {
     let report = store.compact_report();
     CompactStatus {
         running: report.running,

@@ -29,7 +29,7 @@ pub(crate) struct TokenTerms {
 
 /// Answers `nodes/ID/CHANGE`.
 pub(super) async fn change_phase(
-    store: &dyn AdminApi,
+    store: &impl AdminApi,
     method: &Method,
     id: &str,
     change: &str,
@@ -48,7 +48,7 @@ pub(super) async fn change_phase(
 
 /// Answers `POST join-tokens`.
 pub(super) async fn join_token(
-    store: &dyn AdminApi,
+    store: &impl AdminApi,
     body: &[u8],
 ) -> Result<AdminReply, AdminError> {
     let terms = terms(body).map_err(AdminError::Refused)?;

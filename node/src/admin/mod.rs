@@ -54,38 +54,57 @@ pub(crate) enum AdminError {
 }
 
 /// What the admin listener can ask of a node and its cluster.
-#[async_trait]
-pub(crate) trait AdminApi: Send + Sync {
+///
+/// It does not use `async_trait`. For each signature with that macro's lifetime bounds, the compiler proves again that all
+/// parts of the host are `Send` and `Sync`, which takes it many seconds.
+pub(crate) trait AdminApi: Send + Sync + 'static {
     /// This node's view of the cluster.
     fn status(&self) -> ClusterStatus;
 
     /// The state of the regions, and where sessions live. Reads the record of every session.
-    async fn region_status(&self) -> Result<RegionsReport, AdminError>;
+    fn region_status(&self) -> impl Future<Output = Result<RegionsReport, AdminError>> + Send;
 
     /// Writes to the operator's audit log that `actor` did `what`, and `on` what. A failure is logged, and
     /// does not stop the act.
-    async fn write_audit_record(&self, actor: &str, what: &str, on: &str);
+    fn write_audit_record(
+        &self,
+        actor: &str,
+        what: &str,
+        on: &str,
+    ) -> impl Future<Output = ()> + Send;
 
     /// The master keys of this node, and what each encrypts.
-    async fn master_key(&self) -> Result<MasterKeyStatus, AdminError>;
+    fn master_key(&self) -> impl Future<Output = Result<MasterKeyStatus, AdminError>> + Send;
 
     /// Has the tenants' keys encrypted with this master key from now on.
-    async fn use_master_key(&self, key: u32) -> Result<(), AdminError>;
+    fn use_master_key(&self, key: u32) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Changes the state of a region, as an operator requests.
-    async fn change_region(&self, actor: &str, request: RegionRequest) -> Result<(), AdminError>;
+    fn change_region(
+        &self,
+        actor: &str,
+        request: RegionRequest,
+    ) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Sets the number of replicas of a region's groups.
-    async fn set_replicas(&self, region: RegionId, replicas: u16) -> Result<(), AdminError>;
+    fn set_replicas(
+        &self,
+        region: RegionId,
+        replicas: u16,
+    ) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Has a region split until it has so many shards.
-    async fn set_shards(&self, region: RegionId, shards: u16) -> Result<(), AdminError>;
+    fn set_shards(
+        &self,
+        region: RegionId,
+        shards: u16,
+    ) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// The autoscaler's present decision for this node's region.
-    async fn scale(&self) -> Result<ScaleStatus, AdminError>;
+    fn scale(&self) -> impl Future<Output = Result<ScaleStatus, AdminError>> + Send;
 
     /// A hash of each replica on this node. Reads all of its state. `None` while another call does.
-    async fn hashes(&self) -> Option<StateHashes>;
+    fn hashes(&self) -> impl Future<Output = Option<StateHashes>> + Send;
 
     /// Reasons why another node would serve clients better. Empty if this node is healthy.
     fn unready(&self) -> Vec<String>;
@@ -100,7 +119,9 @@ pub(crate) trait AdminApi: Send + Sync {
     fn compact(&self);
 
     /// Drops the content of deleted sessions in the shards that this node leads.
-    async fn drop_deleted(&self) -> Result<api::admin::DroppedSessions, AdminError>;
+    fn drop_deleted(
+        &self,
+    ) -> impl Future<Output = Result<api::admin::DroppedSessions, AdminError>> + Send;
 
     /// The result of compactions since the start.
     fn compact_report(&self) -> CompactReport;
@@ -109,46 +130,70 @@ pub(crate) trait AdminApi: Send + Sync {
     fn repairs(&self) -> Vec<(String, String)>;
 
     /// Creates a token with which new nodes may join.
-    async fn join_token(&self, terms: TokenTerms) -> Result<JoinToken, AdminError>;
+    fn join_token(
+        &self,
+        terms: TokenTerms,
+    ) -> impl Future<Output = Result<JoinToken, AdminError>> + Send;
 
     /// The join tokens that still admit nodes.
-    async fn join_tokens(&self) -> Result<JoinTokens, AdminError>;
+    fn join_tokens(&self) -> impl Future<Output = Result<JoinTokens, AdminError>> + Send;
 
     /// Revokes a join token, and returns it as it was.
-    async fn revoke_join_token(&self, id: &str) -> Result<ListedJoinToken, AdminError>;
+    fn revoke_join_token(
+        &self,
+        id: &str,
+    ) -> impl Future<Output = Result<ListedJoinToken, AdminError>> + Send;
 
     /// The credentials that the nodes use.
-    async fn credentials(&self) -> ClusterCredentials;
+    fn credentials(&self) -> impl Future<Output = ClusterCredentials> + Send;
 
     /// Has the cluster write the newest format that all its nodes read. Returns that format's number.
-    async fn upgrade(&self) -> Result<u16, AdminError>;
+    fn upgrade(&self) -> impl Future<Output = Result<u16, AdminError>> + Send;
 
     /// Begins to remove a node. Without `force`, the request is refused while the remaining nodes have no majority.
-    async fn remove(&self, node: NodeId, force: bool) -> Result<(), AdminError>;
+    fn remove(
+        &self,
+        node: NodeId,
+        force: bool,
+    ) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Cancels the removal of a node that is not gone yet.
-    async fn keep(&self, node: NodeId) -> Result<(), AdminError>;
+    fn keep(&self, node: NodeId) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Has a node give away its leaderships and replicas.
-    async fn drain(&self, node: NodeId) -> Result<(), AdminError>;
+    fn drain(&self, node: NodeId) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Makes a draining node active again.
-    async fn undrain(&self, node: NodeId) -> Result<(), AdminError>;
+    fn undrain(&self, node: NodeId) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// The state of the scheduled backups.
     fn backups(&self) -> Result<BackupStatus, AdminError>;
 
     /// Compares the frames of a backup with the cluster.
-    async fn compare_backup(&self, frames: Bytes) -> Result<Compared, AdminError>;
+    fn compare_backup(
+        &self,
+        frames: Bytes,
+    ) -> impl Future<Output = Result<Compared, AdminError>> + Send;
 
     /// Streams the backup of one group.
-    async fn export(&self, group: &str, request: ExportRequest) -> Result<ByteStream, Failure>;
+    fn export(
+        &self,
+        group: &str,
+        request: ExportRequest,
+    ) -> impl Future<Output = Result<ByteStream, Failure>> + Send;
 
     /// Restores sessions from the frames of a backup, and returns how many.
-    async fn restore(&self, actor: &str, frames: Bytes) -> Result<u64, Failure>;
+    fn restore(
+        &self,
+        actor: &str,
+        frames: Bytes,
+    ) -> impl Future<Output = Result<u64, Failure>> + Send;
 
     /// See [`AdminHooks::check_backup`].
-    async fn check_backup(&self, frames: Bytes) -> Result<Vec<Unopened>, Failure>;
+    fn check_backup(
+        &self,
+        frames: Bytes,
+    ) -> impl Future<Output = Result<Vec<Unopened>, Failure>> + Send;
 
     /// See [`AdminHooks::authenticate_backup`].
     fn prove(&self, hash: &[u8; 32], key: Option<u32>) -> Result<(u32, [u8; 32]), Failure>;
@@ -156,16 +201,16 @@ pub(crate) trait AdminApi: Send + Sync {
 
 /// The hooks with which the gateway answers requests on the admin listener. They answer from the start of the process,
 /// most of them with an error until the store is attached.
-pub(crate) struct Hooks {
+pub(crate) struct Hooks<Store> {
     registry: Registry,
     /// The host and the service of this node, once they run.
-    store: OnceLock<Box<dyn AdminApi>>,
+    store: OnceLock<Store>,
     stopping: AtomicBool,
     /// The reasons for not being ready that have a series in the metrics.
     known_reasons: Mutex<BTreeSet<String>>,
 }
 
-impl Hooks {
+impl<Store: AdminApi> Hooks<Store> {
     /// Hooks of a node that starts and has no store yet.
     pub(crate) fn new(registry: Registry) -> Self {
         Self {
@@ -177,7 +222,7 @@ impl Hooks {
     }
 
     /// Attaches the host and the service. From now on, they decide whether the node is ready.
-    pub(crate) fn attach(&self, store: Box<dyn AdminApi>) {
+    pub(crate) fn attach(&self, store: Store) {
         assert!(self.store.set(store).is_ok(), "a node has one store");
     }
 
@@ -198,7 +243,7 @@ impl Hooks {
         }
         let node = request.path.strip_prefix("nodes/");
         if let Some((id, change)) = node.and_then(|node| node.split_once('/')) {
-            return membership::change_phase(&**store, &request.method, id, change).await;
+            return membership::change_phase(store, &request.method, id, change).await;
         }
         let node = node.map(str::parse::<u64>);
         match (request.path.as_str(), &request.method, node) {
@@ -218,9 +263,9 @@ impl Hooks {
             ("backups/compare", &Method::POST, _) => {
                 json_reply(200, &store.compare_backup(request.body).await?)
             }
-            ("regions/replicas", &Method::POST, _) => replicas::set(&**store, &request).await,
-            ("regions/shards", &Method::POST, _) => shards::set(&**store, &request).await,
-            ("master-key", &Method::POST, _) => use_master_key(&**store, &request.body).await,
+            ("regions/replicas", &Method::POST, _) => replicas::set(store, &request).await,
+            ("regions/shards", &Method::POST, _) => shards::set(store, &request).await,
+            ("master-key", &Method::POST, _) => use_master_key(store, &request.body).await,
             ("master-key", &(Method::GET | Method::HEAD), _) => {
                 json_reply(200, &store.master_key().await?)
             }
@@ -232,7 +277,7 @@ impl Hooks {
                 };
                 json_reply(200, &store.hashes().await.ok_or_else(busy)?)
             }
-            ("scrub" | "compact" | "drop-deleted", _, _) => disks::answer(&**store, &request).await,
+            ("scrub" | "compact" | "drop-deleted", _, _) => disks::answer(store, &request).await,
             ("upgrade", &Method::POST, _) => {
                 let format = store.upgrade().await?;
                 json_reply(200, &Upgraded { format })
@@ -243,9 +288,7 @@ impl Hooks {
             ("join-tokens", &(Method::GET | Method::HEAD), _) => {
                 json_reply(200, &store.join_tokens().await?)
             }
-            ("join-tokens", &Method::POST, _) => {
-                membership::join_token(&**store, &request.body).await
-            }
+            ("join-tokens", &Method::POST, _) => membership::join_token(store, &request.body).await,
             (_, &Method::DELETE, Some(Ok(node))) => {
                 let force = request.query.split('&').any(|it| it == "force=true");
                 store.remove(NodeId(node), force).await?;
@@ -257,7 +300,7 @@ impl Hooks {
 }
 
 /// Answers `POST master-key`.
-async fn use_master_key(store: &dyn AdminApi, body: &[u8]) -> Result<AdminReply, AdminError> {
+async fn use_master_key(store: &impl AdminApi, body: &[u8]) -> Result<AdminReply, AdminError> {
     let wanted: MasterKeyInput = serde_json::from_slice(body).map_err(|_json| {
         AdminError::Refused("the body must be {\"key\": N}, the number of a master key".into())
     })?;
@@ -273,7 +316,7 @@ fn starting() -> Failure {
 }
 
 #[async_trait]
-impl AdminHooks for Hooks {
+impl<Store: AdminApi> AdminHooks for Hooks<Store> {
     fn unhealthy(&self) -> Vec<String> {
         // A node that cannot continue ends its process by itself.
         Vec::new()
@@ -285,7 +328,7 @@ impl AdminHooks for Hooks {
         }
         self.store
             .get()
-            .map_or_else(|| vec!["starting".to_owned()], |store| store.unready())
+            .map_or_else(|| vec!["starting".to_owned()], Store::unready)
     }
 
     fn metrics(&self) -> String {

@@ -9,7 +9,7 @@ use super::{AdminApi, AdminError, json_reply};
 
 /// Answers `POST regions/shards`.
 pub(super) async fn set(
-    store: &dyn AdminApi,
+    store: &impl AdminApi,
     request: &AdminRequest,
 ) -> Result<AdminReply, AdminError> {
     let ShardsInput { region, shards } =

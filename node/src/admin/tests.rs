@@ -17,7 +17,6 @@ struct Fake {
     notes: Arc<Mutex<Vec<String>>>,
 }
 
-#[async_trait]
 impl AdminApi for Fake {
     fn status(&self) -> ClusterStatus {
         let region = |(region, name): (u16, &&str)| model::status::RegionStatus {
@@ -170,7 +169,7 @@ impl AdminApi for Fake {
     }
 }
 
-async fn ask(hooks: &Hooks, method: Method, path: &str, body: &str) -> (u16, String) {
+async fn ask(hooks: &Hooks<Fake>, method: Method, path: &str, body: &str) -> (u16, String) {
     let body = Bytes::copy_from_slice(body.as_bytes());
     let (path, query) = path.split_once('?').unwrap_or((path, ""));
     let request = AdminRequest {
@@ -191,7 +190,7 @@ async fn every_request_of_the_table_has_its_answer() {
     let hooks = Hooks::new(Registry::install(&SystemClock).unwrap());
     assert_eq!(hooks.unready(), ["starting"]);
     assert_eq!(ask(&hooks, Method::GET, "cluster", "").await.0, 503);
-    hooks.attach(Box::new(Fake::default()));
+    hooks.attach(Fake::default());
     assert!(hooks.unready().is_empty());
     let (status, text) = ask(&hooks, Method::GET, "cluster", "").await;
     assert!(status == 200 && text.contains("\"node\":7"), "{text}");
@@ -261,7 +260,7 @@ async fn every_request_of_the_table_has_its_answer() {
 #[tokio::test]
 async fn a_node_is_drained_and_undrained_and_a_token_is_shared() {
     let hooks = Hooks::new(Registry::install(&SystemClock).unwrap());
-    hooks.attach(Box::new(Fake::default()));
+    hooks.attach(Fake::default());
     for (path, phase) in [("nodes/9/drain", "draining"), ("nodes/9/undrain", "active")] {
         let expected = serde_json::json!({"id": 9, "status": phase}).to_string();
         assert_eq!(ask(&hooks, Method::POST, path, "").await, (200, expected));
@@ -281,7 +280,7 @@ async fn a_second_request_for_hashes_is_refused_while_the_first_runs() {
         reading: true,
         ..Fake::default()
     };
-    hooks.attach(Box::new(fake));
+    hooks.attach(fake);
     let (status, text) = ask(&hooks, Method::GET, "hashes", "").await;
     assert!(status == 503 && text.contains("another request"), "{text}");
 }
@@ -291,7 +290,7 @@ async fn a_refused_join_token_is_audited_as_failed() {
     let hooks = Hooks::new(Registry::install(&SystemClock).unwrap());
     let fake = Fake::default();
     let notes = Arc::clone(&fake.notes);
-    hooks.attach(Box::new(fake));
+    hooks.attach(fake);
     ask(&hooks, Method::POST, "join-tokens", r#"{"minutes":60}"#).await;
     assert_eq!(*notes.lock(), ["admin: POST join-tokens"]);
     ask(&hooks, Method::POST, "join-tokens", r#"{"minutes":0}"#).await;
@@ -317,7 +316,7 @@ async fn more_shards_are_audited_and_need_a_name_if_there_are_several_regions() 
             ..Fake::default()
         };
         let notes = Arc::clone(&fake.notes);
-        hooks.attach(Box::new(fake));
+        hooks.attach(fake);
         let (status, text) = ask(&hooks, Method::POST, "regions/shards", body).await;
         assert_eq!(status, audited.map_or(400, |_| 200), "{text}");
         let expected = audited.map(|region| format!("region.shards: {region}: 24"));

@@ -239,7 +239,7 @@ impl Decider {
 
     /// Has the region split until each node of the last decision has a shard to lead. New nodes start meanwhile. After a
     /// failure, the next decision that finds the nodes overloaded asks again.
-    pub(super) async fn ask_for_shards(&self, survey: &Survey, cluster: &dyn Membership) {
+    pub(super) async fn ask_for_shards(&self, survey: &Survey, cluster: &impl Membership) {
         let has_provider = self.config.provider != ProviderKind::None;
         let (nodes, founded) = (&survey.nodes, survey.founded_shards);
         let needed = |decision| shards_for(&self.policy, decision, nodes, founded, has_provider);
@@ -262,7 +262,7 @@ impl Decider {
         &mut self,
         survey: &Survey,
         provider: &dyn Provider,
-        cluster: &dyn Membership,
+        cluster: &impl Membership,
     ) {
         let has_edges = self.config.provider != ProviderKind::Kubernetes
             || self.config.kubernetes.edge_deployment.is_some();
@@ -291,7 +291,7 @@ impl Decider {
         &mut self,
         survey: &Survey,
         provider: &dyn Provider,
-        cluster: &dyn Membership,
+        cluster: &impl Membership,
     ) -> Result<(), String> {
         let (Some((retirement, next)), Some(retiring)) = (&mut self.retirement, &survey.retiring)
         else {

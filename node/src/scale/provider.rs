@@ -36,23 +36,22 @@ pub(super) fn of(config: &ScaleConfig) -> Option<Box<dyn Provider>> {
     }
 }
 
-/// The changes of the cluster that steps need.
-#[async_trait]
+/// The changes of the cluster that steps need. Without `async_trait`, for the reason given at
+/// [`AdminApi`](crate::admin::AdminApi).
 pub(super) trait Membership: Send + Sync {
     /// Begins to drain a node, and marks it as the autoscaler's.
-    async fn retire(&self, node: u64) -> Result<(), String>;
+    fn retire(&self, node: u64) -> impl Future<Output = Result<(), String>> + Send;
 
     /// Makes a retiring node active again.
-    async fn reinstate(&self, node: u64) -> Result<(), String>;
+    fn reinstate(&self, node: u64) -> impl Future<Output = Result<(), String>> + Send;
 
     /// Removes a node from the cluster.
-    async fn dismiss(&self, node: u64) -> Result<(), String>;
+    fn dismiss(&self, node: u64) -> impl Future<Output = Result<(), String>> + Send;
 
     /// Has a region split until it has at least so many shards.
-    async fn split(&self, region: u16, shards: u16) -> Result<(), String>;
+    fn split(&self, region: u16, shards: u16) -> impl Future<Output = Result<(), String>> + Send;
 }
 
-#[async_trait]
 impl Membership for Host {
     async fn retire(&self, node: u64) -> Result<(), String> {
         let drained = self.drain_node(NodeId(node), true).await;

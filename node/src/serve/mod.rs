@@ -99,7 +99,7 @@ fn spool(config: &Config) -> Result<Spool, Problem> {
 
 /// A running node.
 struct Node {
-    hooks: Arc<Hooks>,
+    hooks: Arc<Hooks<HostAdmin>>,
     gateway: Gateway,
     service: Arc<Service>,
     host: Arc<Host>,
@@ -140,7 +140,7 @@ impl Node {
             sessions,
             tenancy,
             Arc::<ClusterClock>::clone(&clock),
-            Arc::<Hooks>::clone(&hooks),
+            Arc::<Hooks<HostAdmin>>::clone(&hooks),
         )
         .await
         .map_err(gateway_problem)?;
@@ -185,13 +185,13 @@ impl Node {
         if let Some(marker) = recovered {
             bind_all_names(&service, &marker).await?;
         }
-        hooks.attach(Box::new(HostAdmin::new(
+        hooks.attach(HostAdmin::new(
             Arc::clone(&host),
             Arc::clone(&service),
             Arc::clone(&backups),
             needs_master_key.then_some(ring),
             agreement,
-        )));
+        ));
         tasks.start("backups", backups.run());
         tracing::info!(node = %host.node(), took = ?began.elapsed(), "node started");
         Ok(Self {

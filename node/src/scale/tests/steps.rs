@@ -49,7 +49,6 @@ impl Provider for Calls {
     }
 }
 
-#[async_trait]
 impl Membership for Calls {
     async fn retire(&self, node: u64) -> Result<(), String> {
         self.of_cluster(format!("retire {node}"))
