@@ -1,5 +1,6 @@
 """Types the shell blocks of the operations guides into a shell, as a reader would, but on one machine."""
 
+import itertools
 import os
 import random
 import re
@@ -17,6 +18,8 @@ REPOSITORY = HERE.parents[1]
 GUIDES = REPOSITORY / "docs/operate"
 # Ends the `until` loops of a guide whose cluster never gets ready.
 BLOCK_TIMEOUT_SECONDS = 240
+# A test never has the addresses of the one before it, whose killed nodes may still hold their ports.
+NETWORKS = itertools.cycle(random.sample(range(1, 255), k=254))
 HEADING_OR_BLOCK = re.compile(r"^#+ ([^\n]+)$|^ *```(\w+)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 
 
@@ -37,7 +40,7 @@ class Reader:
     def __init__(self, folder: Path, program: Path) -> None:
         self.folder = folder
         # Linux routes all of 127/8 to loopback, so each machine has an address and keeps the guide's ports.
-        self.network = f"127.{random.randrange(1, 255)}."
+        self.network = f"127.{next(NETWORKS)}."
         for name in ("bin", "home", "safe", "machines"):
             (folder / name).mkdir()
         (folder / "bin/pspd").symlink_to(program)
