@@ -36,8 +36,9 @@ pub(super) fn of(config: &ScaleConfig) -> Option<Box<dyn Provider>> {
     }
 }
 
-/// The changes of the cluster that steps need. Without `async_trait`, for the reason given at
-/// [`AdminApi`](crate::admin::AdminApi).
+/// The changes of the cluster that steps need.
+///
+/// Like [`AdminApi`](crate::admin::AdminApi), it does not use `async_trait`, which is slow to compile for the host.
 pub(super) trait Membership: Send + Sync {
     /// Begins to drain a node, and marks it as the autoscaler's.
     fn retire(&self, node: u64) -> impl Future<Output = Result<(), String>> + Send;
